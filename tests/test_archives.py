@@ -213,7 +213,7 @@ def test_zipapp_runs_standalone(one_file: Path) -> None:
 
 
 @pytest.mark.parametrize("unit", UNITS.values(), ids=UNITS)
-def test_unit_execstart_has_no_directory(unit: Path) -> None:
+def test_systemd_units_use_bare_command_name(unit: Path) -> None:
     """systemd looks in /usr/local/bin, where pipx --global puts a command, and in /usr/bin."""
     starts = [line for line in unit.read_text().splitlines() if line.startswith("ExecStart=")]
     assert len(starts) == 1

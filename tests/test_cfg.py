@@ -188,7 +188,7 @@ async def test_reload_valid_and_invalid_config(start_daemon: StartDaemon) -> Non
         await cfg.reopen_log_files()
 
 
-async def test_reload_error_before_3_1_0(monkeypatch):
+async def test_old_daemon_reload_raises_invalid_param(monkeypatch):
     """Old daemons report a syntax error as CS_ERR_LIBRARY, but `Library` means a lost connection."""
     responses = [status(wire.RELOAD_CONFIG_RESPONSE, CsErrorCode.LIBRARY)]
 
@@ -236,7 +236,7 @@ async def test_tracking_client_can_veto_shutdown(start_daemon: StartDaemon) -> N
     ]
 
 
-async def test_shutdown_conflict_and_timeout(
+async def test_second_or_unanswered_shutdown_fails(
     start_daemon: StartDaemon,
 ) -> None:
     """A second concurrent shutdown is refused, and a shutdown without a reply is aborted."""

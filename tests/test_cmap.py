@@ -135,7 +135,7 @@ async def test_inc_and_dec_wrap_around(any_shm_daemon: AnyDaemon) -> None:
 
 
 @all_backends()
-async def test_refused_write_error_messages(any_shm_daemon: AnyDaemon) -> None:
+async def test_invalid_writes_raise_specific_errors(any_shm_daemon: AnyDaemon) -> None:
     async with await Cmap.initialize() as cmap:
         for call in (
             cmap.set("totem.cluster_name", "another"),
@@ -172,7 +172,7 @@ async def test_stats_match_cmapctl(knet_daemon: Daemon) -> None:
 
 
 @all_backends()
-async def test_stats_map_restrictions(shm_daemon: Daemon) -> None:
+async def test_stats_map_is_separate_and_read_only(shm_daemon: Daemon) -> None:
     """The statistics map is separate from the main map, and cannot be written."""
     async with await Cmap.initialize(map="stats") as stats:
         with pytest.raises(NotExist):
@@ -212,14 +212,14 @@ async def test_stats_string_cannot_be_tracked(changes):
             await cmap.track_add(key, changes)
 
 
-async def test_stats_only_procname_is_string(knet_daemon):
+async def test_procname_is_only_string_statistic(knet_daemon):
     """`track_add` recognizes string statistics by their name."""
     async with Cmap.initialize(map="stats") as stats:
         strings = [key for key, value in (await stats.items()).items() if isinstance(value, str)]
     assert {key.rpartition(".")[2] for key in strings} == {"procname"}
 
 
-async def test_user_string_key():
+async def test_key_may_be_userstring():
     key = UserString("example.key")
     async with simulated_cluster(1) as cluster, Cmap.initialize(address=cluster.address(1)) as cmap:
         await cmap.track_add(key, ALL)
@@ -339,7 +339,7 @@ async def test_keys_survives_concurrent_insert(start_daemon, monkeypatch):
             assert await cmap.keys("example.1.") == ["example.1.name"]
 
 
-async def test_replace_key_during_iteration(start_daemon):
+async def test_key_replaced_during_listing_is_kept(start_daemon):
     node = start_daemon(Config())
     with node.namespace():
         async with Cmap.initialize() as cmap:
@@ -356,7 +356,7 @@ async def test_replace_key_during_iteration(start_daemon):
 
 
 @all_backends()
-async def test_keys_at_batch_boundary(any_shm_daemon: AnyDaemon) -> None:
+async def test_listing_is_complete_at_batch_boundary(any_shm_daemon: AnyDaemon) -> None:
     # Names are requested 32 at a time. Test the counts on either side of that boundary.
     for count in (31, 32, 33):
         names = [f"example.{number:03}" for number in range(count)]

@@ -89,7 +89,7 @@ def running(daemon: Daemon, program: str) -> Iterator[subprocess.Popen[bytes]]:
 
 
 @all_backends()
-async def test_own_join_mcast_and_leave_events(daemon: Daemon) -> None:
+async def test_member_receives_its_own_events(daemon: Daemon) -> None:
     with fail_after(DEADLINE):
         async with await Cpg.initialize(deliver_initial_totem_conf=True) as cpg:
             assert await cpg.local_get() == 1

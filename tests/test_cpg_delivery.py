@@ -70,7 +70,7 @@ async def next_message(cpg):
     [[b"lost"], [b"a", b"lost"], [b"lost", b"a"], [bytes(999) + b"lost", bytes(999) + b"kept"]],
     ids=["only", "last", "first", "similar"],
 )
-async def test_finalize_reports_drop(dropping, messages, leave):
+async def test_finalize_reports_dropped_message(dropping, messages, leave):
     async with simulated_member() as cpg:
         for message in messages:
             await cpg.mcast(message)
@@ -82,7 +82,7 @@ async def test_finalize_reports_drop(dropping, messages, leave):
             await cpg.local_get()
 
 
-async def test_mcast_reports_drop_once(dropping):
+async def test_mcast_reports_dropped_message_once(dropping):
     async with simulated_member() as cpg:
         await cpg.mcast(b"lost")
         await cpg.mcast(b"a")
@@ -104,7 +104,7 @@ async def test_mcast_needs_membership(dropping):
 
 
 @all_backends()
-async def test_async_with_reports_drop(daemon, monkeypatch):
+async def test_context_exit_reports_dropped_message(daemon, monkeypatch):
     """The real daemon returns the marker, and a member that uses libcpg is not disturbed by it."""
 
     async def drop(*args, **kwargs):
@@ -125,7 +125,7 @@ async def test_async_with_reports_drop(daemon, monkeypatch):
             assert [await next_message(cpg), await next_message(cpg)] == [b"alive?", b"?evila"]
 
 
-async def test_sender_that_never_reads(shm_daemon):
+async def test_finalize_succeeds_with_full_event_queue(shm_daemon):
     """`finalize` also finds the messages that the daemon holds back because our queue is full."""
     async with member() as cpg:
         for _ in range(MAX_UNREAD_EVENT_BYTES // WHOLE + 4):
@@ -150,7 +150,7 @@ async def test_cancelled_mcast_is_not_reported_lost(monkeypatch, is_sent):
         await cpg.mcast(b"a")
 
 
-def test_refusal_after_later_echo():
+def test_late_refusal_is_not_reported_as_loss():
     """A thread may learn that its message was refused after another thread's message has come back."""
     echoes = Echoes()
     refused = echoes.expect(b"a")
@@ -162,7 +162,7 @@ def test_refusal_after_later_echo():
     assert not echoes.take_loss()
 
 
-async def test_finalize_during_fragments(dropping):
+async def test_finalize_keeps_fragmented_message_intact(dropping):
     """The marker must not come between two fragments, where it would corrupt the message."""
     message = bytes(3 * WHOLE)
     with fail_after(DEADLINE):
@@ -185,7 +185,7 @@ async def test_finalize_during_fragments(dropping):
             assert await next_message(receiver) == message
 
 
-async def test_no_gaps_while_finalizing():
+async def test_reader_sees_no_gaps_during_finalize():
     """`finalize` discards events, so another task must not get any later ones."""
     received = []
 
@@ -203,7 +203,7 @@ async def test_no_gaps_while_finalizing():
     assert received == messages[: len(received)]
 
 
-async def test_newcomer_waits_for_its_join(monkeypatch):
+async def test_mcast_waits_for_own_join_event(monkeypatch):
     """Flow control may not apply to a new connection, so its messages could overflow corosync's queue."""
     held = []
 
@@ -237,7 +237,7 @@ class Packet:
         return b"abc"
 
 
-async def test_payload_types():
+async def test_mcast_validates_payload_type():
     async with simulated_member() as cpg:
         await cpg.mcast(Scalar(0x01000001))
         assert await next_message(cpg) == b"\1\0\0\1"
@@ -249,7 +249,7 @@ async def test_payload_types():
                 await cpg.mcast(message)
 
 
-async def test_user_string_group():
+async def test_group_name_may_be_userstring():
     async with simulated_cluster(1) as cluster, Cpg.initialize(address=cluster.address(1)) as cpg:
         await cpg.join(UserString("group"))
         assert (await cpg.next_event()).group == "group"
@@ -259,7 +259,7 @@ async def test_user_string_group():
 
 
 @pytest.mark.parametrize("leave", [False, True])
-async def test_finalize_with_stopped_clock(leave):
+async def test_finalize_does_not_need_simulated_clock(leave):
     """A test may end while the simulator is holding messages back, and nothing advances its clock."""
     with fail_after(DEADLINE):
         async with (
@@ -299,7 +299,7 @@ def held(monkeypatch):
     return deliveries
 
 
-async def test_block_outlasts_token_loss(held, mock_clock):
+async def test_context_exit_waits_for_late_delivery(held, mock_clock):
     """With default timeouts, corosync takes eight seconds to notice that a node has failed."""
 
     async def deliver_late():
@@ -321,7 +321,7 @@ async def test_block_outlasts_token_loss(held, mock_clock):
         nursery.start_soon(deliver_late)
 
 
-async def test_block_gives_up_on_delivery(held, monkeypatch):
+async def test_context_exit_times_out_if_undelivered(held, monkeypatch):
     monkeypatch.setattr("votequorum_ipc.cpg._DELIVERY_TIMEOUT", 0.01)
     async with simulated_cluster(1) as cluster:
         with pytest.raises(Timeout, match=r"last message .* delivered nothing"):  # noqa: PT012
@@ -330,7 +330,7 @@ async def test_block_gives_up_on_delivery(held, monkeypatch):
                 await cpg.mcast(b"never")
 
 
-async def test_exception_skips_the_wait(held):
+async def test_exception_skips_wait_for_delivery(held):
     """We couldn't report a loss anyway, and Ctrl-C must not wait for the cluster."""
     async with simulated_cluster(1) as cluster:
         with pytest.raises(KeyError):  # noqa: PT012
@@ -342,7 +342,7 @@ async def test_exception_skips_the_wait(held):
 
 
 @pytest.mark.parametrize("size", [1, 10_000])
-async def test_events_read_from_connection(size):
+async def test_raw_event_reads_do_not_block_finalize(size):
     """The handle must not wait for events that the program has taken from `Cpg.connection`."""
     async with simulated_member() as cpg:
         await cpg.connection.next_event()
@@ -351,7 +351,7 @@ async def test_events_read_from_connection(size):
 
 
 @pytest.mark.parametrize("message", [b"kept", b"lost"])
-async def test_death_noticed_but_not_reported(dropping, message):
+async def test_finalize_reports_loss_after_daemon_death(dropping, message):
     """Reading an earlier event can notice the disconnect without raising an error."""
     async with simulated_cluster(1) as cluster:
         cpg = await Cpg.initialize(address=cluster.address(1))

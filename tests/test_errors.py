@@ -55,7 +55,7 @@ def test_one_exported_class_per_code(code: CsErrorCode) -> None:
 
 
 @pytest.mark.parametrize("code", FAILURES, ids=lambda code: code.name)
-def test_error_from_code_class_and_message(code: CsErrorCode) -> None:
+def test_error_from_code_sets_class_and_message(code: CsErrorCode) -> None:
     error = error_from_code(int(code), "what to do")
     assert type(error) is ERROR_CLASSES[code]
     assert (error.code, str(error)) == (code, "what to do")
@@ -105,7 +105,7 @@ def test_codes_cover_cs_strerror(common: ctypes.CDLL) -> None:
     assert named <= {int(code) for code in CsErrorCode}
 
 
-def test_subclass_named_after_code():
+def test_subclass_name_supplies_default_code():
     """The name only supplies a code that is neither declared nor inherited."""
 
     class NotExist(CsError):

@@ -62,7 +62,7 @@ async def test_v2_daemon_gets_no_v3_requests(start_daemon):
             assert await cmap.get("totem.version") == 2
 
 
-async def test_v2_reload_response_needs_v2_daemon(start_daemon, shm_daemon, monkeypatch):
+async def test_v2_reload_response_rejected_from_v3(start_daemon, shm_daemon, monkeypatch):
     async def respond_with_id_15(*args, **kwargs):
         return struct.pack("=i4xi4xi4x", 15, 24, 1)
 
@@ -97,7 +97,7 @@ with simulated_cluster_in_thread(nodes=3) as cluster:
 """
 
 
-def test_version_check_with_small_dev_shm(host):
+def test_version_check_fits_in_small_dev_shm(host):
     """The check needs no more shared memory than `cluster_status` itself."""
     # This is enough for connections to quorum and votequorum, but not for a full-size one to cmap.
     script = 'mount -t tmpfs -o size=300k tmpfs /dev/shm && exec "$@"'
@@ -160,6 +160,6 @@ with Cfg.initialize() as cfg:
 
 
 @pytest.mark.real_root
-def test_cfg_after_dropping_privileges(shm_daemon):
+def test_cfg_works_after_dropping_privileges(shm_daemon):
     done = shm_daemon.run([sys.executable, "-c", DROPS_PRIVILEGES])
     assert (done.stdout, done.stderr) == ("1\n", "")

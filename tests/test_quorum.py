@@ -23,7 +23,7 @@ from votequorum_ipc import (
     [(0, [QuorumV0Notification]), (1, [QuorumNodelistNotification, QuorumV1Notification])],
 )
 @all_backends()
-async def test_callbacks_of_each_model(any_daemon, model, expected):
+async def test_dispatch_runs_callbacks_for_each_model(any_daemon, model, expected):
     """The callbacks return a value, which `dispatch` ignores."""
 
     def record(event):
@@ -40,7 +40,7 @@ async def test_callbacks_of_each_model(any_daemon, model, expected):
     assert events == expected
 
 
-async def test_version_check_disconnects(any_daemon):
+async def test_version_check_closes_its_connection(any_daemon):
     async with Quorum.initialize():
         await eventually_async(lambda: len(any_daemon.connections()) == 1)
 

@@ -45,7 +45,7 @@ def track(vq):
 
 
 @all_backends()
-async def test_aclose_twice(any_daemon):
+async def test_aclose_is_idempotent(any_daemon):
     with assert_no_leaks():
         async with contextlib.aclosing(await Votequorum.initialize()) as vq:
             await vq.aclose()
@@ -54,7 +54,7 @@ async def test_aclose_twice(any_daemon):
             await call()
 
 
-def test_close_twice(any_daemon):
+def test_blocking_close_is_idempotent(any_daemon):
     with assert_no_leaks(), contextlib.closing(blocking.Votequorum.initialize()) as vq:
         vq.close()
     for call in (vq.getinfo, vq.next_event, vq.dispatch, vq.fileno, vq.finalize):
@@ -64,7 +64,7 @@ def test_close_twice(any_daemon):
 
 @pytest.mark.parametrize("name", ["Votequorum", "Quorum", "Cmap", "Cfg", "Cpg"])
 @all_backends(without={"blocking": TASKS})
-async def test_concurrent_closes(any_daemon, name):
+async def test_concurrent_aclose_calls_leak_nothing(any_daemon, name):
     with assert_no_leaks():
         handle = await getattr(votequorum_ipc, name).initialize()
         async with task_group() as group:
@@ -75,7 +75,7 @@ async def test_concurrent_closes(any_daemon, name):
 
 
 @pytest.mark.parametrize("method", ["finalize", "close"])
-def test_close_with_zero_timeout(any_shm_daemon, method):
+def test_close_succeeds_with_zero_timeout(any_shm_daemon, method):
     """Closing waits for nothing, so it doesn't time out."""
     vq = blocking.Votequorum.initialize()
     getattr(vq, method)(timeout=0)
@@ -83,7 +83,7 @@ def test_close_with_zero_timeout(any_shm_daemon, method):
     vq.close(timeout=0)
 
 
-def test_finalize_ignores_registration(any_daemon):
+def test_pending_register_does_not_delay_finalize(any_daemon):
     """A hung daemon and a pending registration don't delay `finalize`."""
     vq = blocking.Votequorum.initialize()
     with any_daemon.frozen():
@@ -94,7 +94,7 @@ def test_finalize_ignores_registration(any_daemon):
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_close_ends_version_check(any_daemon):
+async def test_finalize_aborts_pending_version_check(any_daemon):
     """The first call for extra info connects to cmap, and the other calls wait for that one."""
 
     async def call():
@@ -191,7 +191,7 @@ async def test_unknown_event_raises():
                 await vq.next_event()
 
 
-def test_fileno_after_dispatch_timeout(any_daemon, blocking_clock):
+def test_fileno_readable_after_dispatch_timeout(any_daemon, blocking_clock):
     """The event that `dispatch` had no time for keeps the file descriptor readable."""
 
     def outlast_timeout(_):
@@ -227,14 +227,14 @@ async def test_dispatch_uses_next_event(any_daemon):
     assert logged == delivered
 
 
-def test_callback_raises_stop_iteration(any_shm_daemon):
+def test_stop_iteration_in_callback_propagates(any_shm_daemon):
     with blocking.Votequorum.initialize(quorum_notify=lambda _: next(iter(()))) as vq:
         track(vq)
         with pytest.raises(StopIteration):
             vq.dispatch(DispatchFlags.ALL)
 
 
-def test_blocking_callback_returns_task(any_shm_daemon):
+def test_blocking_callback_may_return_task(any_shm_daemon):
     """A program that dispatches from its event loop may hand each event to a task."""
 
     async def main():
@@ -249,7 +249,7 @@ def test_blocking_callback_returns_task(any_shm_daemon):
     assert isinstance(asyncio.run(main()), QuorumNotification)
 
 
-def test_blocking_callback_is_async(any_shm_daemon):
+def test_blocking_dispatch_runs_async_callback(any_shm_daemon):
     async def callback(event):
         events.append(event)
 
@@ -263,7 +263,7 @@ def test_blocking_callback_is_async(any_shm_daemon):
 # --- messages and conventions ---
 
 
-def test_timeout_messages():
+def test_timeout_messages_describe_failed_call():
     with simulated_cluster_in_thread(nodes=1) as cluster:
         address = cluster.address(1)
         with blocking.Votequorum.initialize(address=address) as vq:
@@ -297,7 +297,7 @@ async def test_plain_with_suggests_blocking_client(any_shm_daemon):
             pass
 
 
-def test_blocking_retry(any_shm_daemon):
+def test_blocking_retry_repeats_after_try_again(any_shm_daemon):
     refusals = [TryAgain("busy")] * 2
 
     def getinfo(nodeid):
@@ -312,7 +312,7 @@ def test_blocking_retry(any_shm_daemon):
         assert blocking.retry(getinfo, 1, timeout=None).node_id == 1
 
 
-def test_values_offer_node_id():
+def test_types_with_nodeid_have_node_id_alias():
     classes = [cls for _, cls in inspect.getmembers(types, inspect.isclass) if hasattr(cls, "nodeid")]
     assert types.RingId in classes
     assert [cls for cls in classes if not hasattr(cls, "node_id")] == []

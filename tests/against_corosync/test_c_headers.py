@@ -143,7 +143,7 @@ def test_unknown_flags_are_not_cached(flags: type[OpenFlag]) -> None:
     assert len(flags._value2member_map_) - remembered <= len(flags)
 
 
-async def test_unknown_track_flags_do_not_leak() -> None:
+async def test_unknown_track_flags_leak_no_memory() -> None:
     """A client that keeps sending new flag values must not grow the simulator's memory."""
     async with simulated_cluster(1) as cluster, await Votequorum.initialize(address=cluster.address(1)) as vq:
         await vq.trackstart(flags=TrackFlags.CURRENT)

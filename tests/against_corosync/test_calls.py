@@ -66,7 +66,7 @@ async def test_getinfo_matches_libvotequorum(both: tuple[Votequorum, CVotequorum
 
 
 @all_backends()
-async def test_getinfo_unknown_node(both: tuple[Votequorum, CVotequorum]) -> None:
+async def test_getinfo_fails_for_unknown_node(both: tuple[Votequorum, CVotequorum]) -> None:
     ours, theirs = both
     with pytest.raises(NotExist, match="4294967295"):
         await ours.getinfo(0xFFFFFFFF)
@@ -271,7 +271,7 @@ async def test_cmap_get_long_value(daemon: Daemon) -> None:
 
 
 @all_backends()
-async def test_cmap_get_retries_growing_value(daemon: Daemon, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_cmap_get_retries_if_value_grows(daemon: Daemon, monkeypatch: pytest.MonkeyPatch) -> None:
     """The value grows between the request for its length and the request for its content."""
     values = ["v" * length for length in range(300, 1000, 100)]
     with CMap() as theirs:

@@ -380,7 +380,7 @@ async def statistic_changes():
     return changes
 
 
-async def test_statistic_changes(start_daemon, host):
+async def test_stats_notifications_match_corosync(start_daemon, host):
     """corosync only knows a statistic's latest value, and sends it in both halves of a notification."""
     config = Config(nodes=(Node(1),))
     async with served_in_real_time(config):

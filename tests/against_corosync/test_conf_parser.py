@@ -57,7 +57,7 @@ def test_unedited_files_match_corosync(file: int, corosync: RealParser) -> None:
     check(content, corosync)
 
 
-def test_derived_node_id_0_never_joins(corosync: RealParser) -> None:
+def test_node_with_derived_id_0_never_joins(corosync: RealParser) -> None:
     content = edited(1, []).replace(b"ring0_addr: 10.77.0.2", b"ring0_addr: 0.0.0.0")
     assert len(parse_corosync_conf(content).absent) == 1
     check(content, corosync)
@@ -72,7 +72,7 @@ def test_derived_node_id_0_never_joins(corosync: RealParser) -> None:
         ["token: 4294967295", "token_coefficient: 3001"],
     ],
 )
-def test_token_sum_wraps_around(timers: list[str], corosync: RealParser) -> None:
+def test_token_timeout_wraps_at_32_bits(timers: list[str], corosync: RealParser) -> None:
     """With three nodes, corosync adds the coefficient to the token timeout in 32 bits."""
     content = edited(2, []) + "\n".join(["", "totem {", *timers, "}", ""]).encode()
     assert len(parse_corosync_conf(edited(2, [])).cluster.nodes) == 3
@@ -154,7 +154,7 @@ def figures(conf: CorosyncConf, nodeid: int) -> tuple[int, int, int]:
     return answer.value.node_expected_votes, answer.value.quorum, int(answer.value.flags)
 
 
-def test_duplicate_key_in_logger(corosync: RealParser) -> None:
+def test_duplicate_logger_key_keeps_first_value(corosync: RealParser) -> None:
     logger = "logging {\nlogging_daemon {\nname: corosync\nsubsys: QUORUM\ndebug: off\ndebug: maybe\n}\n}\n"
     content = edited(0, []) + logger.encode()
     assert parse_corosync_conf(content).keys["logging.logger_subsys.QUORUM.debug"] == "off"

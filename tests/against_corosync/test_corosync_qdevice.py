@@ -104,7 +104,7 @@ def test_second_device_name_is_refused(node: Daemon) -> None:
     terminate(theirs)
 
 
-async def test_refused_beside_corosync_qdevice(node: Daemon) -> None:
+async def test_device_refused_if_corosync_qdevice_runs(node: Daemon) -> None:
     """votequorum accepts the same name twice, so our polls would override qnetd's vote."""
     theirs = start(node, ["corosync-qdevice", "-f"])
     wait_for_output(node, QUORATE)
@@ -128,7 +128,7 @@ async def test_refused_beside_corosync_qdevice(node: Daemon) -> None:
     terminate(theirs)
 
 
-async def test_takeover_with_model_net(node: Daemon) -> None:
+async def test_model_net_does_not_prevent_takeover(node: Daemon) -> None:
     """Neither `model: net`, nor the name, nor an existing registration implies corosync-qdevice."""
     with node.namespace():
         async with QuorumDevice("Qdevice", leave_registered=True) as device:

@@ -367,7 +367,7 @@ async def test_cmapctl_tracks_changes(host: Host) -> None:
     ids=["nobody", "uid", "gid", "others"],
 )
 @pytest.mark.real_root
-async def test_access_rule_for_other_users(
+async def test_other_user_needs_listed_uid_or_gid(
     host: Host, transport: Transport, access: AccessRule, allowed: bool
 ) -> None:
     """Another user may connect only if the configuration lists its uid or gid."""

@@ -162,7 +162,7 @@ async def hold_membership_change(subject, votequorum):
 WITH_DEVICE = Config(nodes=(Node(1), Node(2)), device=Device(votes=1, timeout=600_000, sync_timeout=600_000))
 
 
-async def test_new_client_gets_old_quorum_in_sync(open_subject):
+async def test_new_client_gets_old_quorum_during_sync(open_subject):
     """During a membership change, a new connection gets the previous decision; an old one blocks."""
     async with (
         open_subject(WITH_DEVICE) as subject,
@@ -298,7 +298,7 @@ async def test_runtime_totem_keys_follow_writes(start_daemon, tmp_path):
     assert simulated == expected
 
 
-async def test_heartbeats_count_in_link_totals(open_subject):
+async def test_link_totals_include_heartbeats(open_subject):
     async with (
         open_subject(Config(nodes=(Node(1), Node(2)), knet=True)) as subject,
         await subject.open(Cmap, 1, map="stats") as stats,

@@ -143,7 +143,7 @@ async def test_partition_and_heal_notify_all_nodes(cluster3: Cluster) -> None:
         nursery.cancel_scope.cancel()
 
 
-async def test_quorum_reports_left_and_joined(cluster3: Cluster) -> None:
+async def test_events_list_left_and_joined_nodes(cluster3: Cluster) -> None:
     with cluster3[1].namespace():
         quorum = await Quorum.initialize()
     async with quorum:

@@ -162,7 +162,7 @@ def test_c_client_truncates_ring_headers(shm_daemon: Daemon) -> None:
         assert sizes == {"request": whole, "response": cut, "event": cut}
 
 
-def test_only_events_ring_doorbell(shm_daemon: Daemon) -> None:
+def test_doorbell_is_sent_only_for_events(shm_daemon: Daemon) -> None:
     with RawConnection(shm_daemon) as bare:
         bare.socket.setblocking(False)
         bare.send(GETINFO)
@@ -242,7 +242,7 @@ def test_undersized_size_field_is_ignored(shm_daemon: Daemon) -> None:
 
 
 @pytest.mark.parametrize(("size", "answered"), [(1 << 21, CsErrorCode.OK), (-5, CsErrorCode.INVALID_PARAM)])
-def test_impossible_size_field(shm_daemon: Daemon, size: int, answered: CsErrorCode) -> None:
+def test_invalid_size_gets_error_or_disconnect(shm_daemon: Daemon, size: int, answered: CsErrorCode) -> None:
     """Older daemons respond. Since libqb 2.0.10, the daemon closes the connection."""
     with RawConnection(shm_daemon) as bare:
         bare.send(with_size(size))
@@ -250,7 +250,7 @@ def test_impossible_size_field(shm_daemon: Daemon, size: int, answered: CsErrorC
         assert answer is None or reply_error(answer) == answered
 
 
-def test_disconnect_id_closes_connection(shm_daemon: Daemon) -> None:
+def test_disconnect_request_closes_connection(shm_daemon: Daemon) -> None:
     with RawConnection(shm_daemon) as bare:
         bare.send(with_id(DISCONNECT))
         with contextlib.suppress(ConnectionResetError):
@@ -401,14 +401,14 @@ def test_quorum_is_truncated_to_8_bits(start_daemon: StartDaemon) -> None:
         eventually(lambda: client.getinfo()[1]["quorum"] == quorum, otherwise=f"the quorum is {quorum}")
 
 
-def test_setvotes_below_quorum_is_rejected(start_daemon: StartDaemon) -> None:
+def test_setvotes_needs_enough_votes_for_quorum(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(quorum={"expected_votes": 3}))
     with opened(daemon) as (client, _):
         assert client.setvotes(1, 1) == CsErrorCode.INVALID_PARAM
         assert client.setvotes(1, 2) == CS_OK
 
 
-def test_unchanged_expected_votes_notify(start_daemon: StartDaemon) -> None:
+def test_setexpected_notifies_even_if_unchanged(start_daemon: StartDaemon) -> None:
     with opened(start_daemon(Config())) as (client, _):
         assert client.trackstart(context=7, flags=4) == CS_OK
         for _ in range(2):
@@ -440,7 +440,7 @@ def test_cmap_keys_iterate_in_byte_order(start_daemon: StartDaemon) -> None:
 
 
 @pytest.mark.skipif(sys.byteorder == "big", reason="the value of a sem_t is its second word there")
-def test_sem_post_carries_into_flow_control() -> None:
+def test_sem_post_overflows_into_flow_control() -> None:
     """sem_post() on a count of -1 overflows into the next word, the flow control level."""
     sent_and_level = ctypes.create_string_buffer(struct.pack("=ii", -1, 0), SEM_T_SIZE)
     assert ctypes.CDLL(None).sem_post(sent_and_level) == 0

@@ -201,7 +201,7 @@ async def test_side_with_vote_stays_quorate(pair: Cluster) -> None:
         assert (await one.settled(1), await two.settled(2)) == (True, False)
 
 
-async def test_two_vote_device_saves_one_of_three(
+async def test_two_vote_device_keeps_lone_node_quorate(
     start_cluster: StartCluster,
 ) -> None:
     three = start_cluster(Config(nodes=three_nodes(), device=Device(model="votequorum-ipc", votes=2)))
@@ -216,7 +216,7 @@ async def test_two_vote_device_saves_one_of_three(
         )
 
 
-async def test_nonexclusive_vote_splits_brain(pair: Cluster) -> None:
+async def test_nonexclusive_vote_causes_split_brain(pair: Cluster) -> None:
     """If both sides of a partition can get the vote, both stay quorate."""
     async with watch(*pair) as (one, two), devices(*pair, vote=lambda _: yes):
         await one.until_flags(CAST)
@@ -339,7 +339,7 @@ async def test_withdrawn_vote_keeps_device_alive(single: Daemon) -> None:
     assert log_times(single, "lost contact") == []
 
 
-async def test_cancel_and_leave_registered(single: Daemon) -> None:
+async def test_leave_registered_keeps_vote_on_cancel(single: Daemon) -> None:
     """Cancellation withdraws the vote, unless `leave_registered` is set."""
     async with watch(single) as (one,):
         async with devices(single, vote=lambda _: yes):
@@ -493,7 +493,7 @@ async def test_device_reconnects_after_restart(single: Daemon) -> None:
 # --- names and owners ---
 
 
-async def test_name_conflicts_raise(single: Daemon) -> None:
+async def test_conflicting_device_name_raises(single: Daemon) -> None:
     """Registering a second name fails, as does voting after another client renames or unregisters."""
     with single.namespace():
         async with QuorumDevice("device") as device:
@@ -518,7 +518,7 @@ async def test_name_conflicts_raise(single: Daemon) -> None:
                 await cast_in_time(device)
 
 
-async def test_stale_device_name_after_partition(
+async def test_stale_name_blocks_other_devices(
     pair: Cluster,
 ) -> None:
     """The name blocks other devices until a device with that name registers and unregisters."""
@@ -619,7 +619,7 @@ def load(node: Daemon, config: Config) -> None:
 
 @pytest.mark.parametrize("setting", LOADED_LATER)
 @pytest.mark.usefixtures("long_cmap_timeout")
-async def test_refusal_names_conflicting_setting(start_daemon: StartDaemon, setting: str) -> None:
+async def test_access_error_shows_conflicting_setting(start_daemon: StartDaemon, setting: str) -> None:
     nodes = (Node(1), Node(2))
     votes = None if setting == "device.votes must be set" else 1
     node = start_daemon(Config(nodes=nodes, quorum=LOADED_LATER[setting]))
@@ -631,7 +631,7 @@ async def test_refusal_names_conflicting_setting(start_daemon: StartDaemon, sett
 
 
 @pytest.mark.usefixtures("long_cmap_timeout")
-async def test_reloaded_modes_do_not_block_device(
+async def test_options_set_by_reload_still_allow_device(
     start_daemon: StartDaemon,
 ) -> None:
     """votequorum reads these modes only when it starts."""
@@ -650,12 +650,12 @@ async def test_reloaded_modes_do_not_block_device(
 
 
 @pytest.mark.parametrize("mode", ["two_node", "last_man_standing", "auto_tie_breaker", "allow_downscale"])
-async def test_conflicting_mode_prevents_startup(start_daemon: StartDaemon, mode: str) -> None:
+async def test_conflicting_option_prevents_startup(start_daemon: StartDaemon, mode: str) -> None:
     with pytest.raises(AssertionError, match="has died"):
         start_daemon(Config(nodes=(Node(1), Node(2)), quorum={mode: 1}, device=device(TIMEOUT)))
 
 
-async def test_device_disables_odd_tie_breaker(
+async def test_tie_breaker_is_disabled_with_odd_votes(
     start_daemon: StartDaemon,
 ) -> None:
     """With an odd number of votes, corosync disables auto_tie_breaker and accepts the device."""

@@ -99,7 +99,7 @@ debug   [VOTEQ ] got nodeinfo message from cluster node 1
 """
 
 
-def test_rings_in_parses_completed_rings() -> None:
+def test_completed_rings_are_parsed_from_log() -> None:
     (ring,) = rings_in(LOG)
     assert ring == Ring(0x12, (1, 2), (2, 1))
 

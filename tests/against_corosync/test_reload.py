@@ -100,7 +100,7 @@ async def test_reload_matches_corosync(
             assert await look(device) == expected[number], f"after {number} reloads"
 
 
-async def test_changed_node_id_advises_restart(
+async def test_status_advises_restart_after_id_change(
     start_daemon: StartDaemon,
 ) -> None:
     daemon = start_daemon(PLAIN)
@@ -140,7 +140,7 @@ def without_sequence(event: Any) -> str:
     return re.sub(r"(seq=)[1-9]\d*", r"\1some", repr(event))
 
 
-async def test_removed_node_stays_former_member() -> None:
+async def test_removed_node_stays_in_runtime_members() -> None:
     async with simulated_cluster(3) as cluster, await Cmap.initialize(address=cluster.address(1)) as cmap:
         cluster.kill(3)
         cluster.reload(configuration(2))

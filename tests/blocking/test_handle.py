@@ -342,7 +342,7 @@ def test_clients_subclass_handle() -> None:
     assert all(issubclass(ours, Handle) for _, ours in CLASSES)
 
 
-def test_package_attributes() -> None:
+def test_package_supports_getattr_and_dir() -> None:
     with pytest.raises(AttributeError, match="has no attribute 'Nothing'"):
         package.Nothing  # noqa: B018
     assert {"Cfg", "Cmap", "Quorum", "Votequorum"} <= {*dir(package)}

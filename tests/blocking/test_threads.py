@@ -103,7 +103,7 @@ def test_finalize_wakes_waiting_threads(any_daemon, pool, client):
         assert isinstance(waiting.exception(DEADLINE), BadHandle)
 
 
-def test_running_callback_blocks_no_calls(any_daemon, pool):
+def test_callback_does_not_block_other_threads(any_daemon, pool):
     in_callback, may_return = threading.Event(), threading.Event()
 
     def notify(_):
@@ -127,7 +127,7 @@ def test_finalize_in_callback_raises_bad_handle(any_shm_daemon):
         vq.dispatch(timeout=DEADLINE)
 
 
-def test_timeout_behind_other_threads_call(any_daemon, pool):
+def test_call_queued_behind_another_times_out(any_daemon, pool):
     with Votequorum.initialize() as vq:
         with any_daemon.frozen():
             slow = pool.submit(vq.getinfo)
@@ -234,7 +234,7 @@ def test_fallback_without_eventfd(any_shm_daemon, pool, monkeypatch, failure):
 
 
 @pytest.mark.parametrize("module", ["asyncio", "asyncio.events", "logging", "trio", "gevent.monkey"])
-def test_calls_with_partly_imported_module(any_shm_daemon, monkeypatch, module):
+def test_partly_imported_module_is_tolerated(any_shm_daemon, monkeypatch, module):
     """Another thread may be in the middle of importing the module."""
     with monkeypatch.context() as patch:
         patch.setitem(sys.modules, module, types.ModuleType(module))

@@ -43,7 +43,7 @@ def test_pair_with_device_equals_three_nodes() -> None:
     assert found.probability == pytest.approx(at_most(1, 3))
 
 
-def test_tie_breaker_adds_winning_halves() -> None:
+def test_tie_breaker_improves_availability() -> None:
     found = availability(
         ClusterConfig.of(4, auto_tie_breaker=TieBreaker.LOWEST), FailureProbabilities(node=DOWN)
     )
@@ -75,7 +75,7 @@ def test_site_failure_takes_nodes_down() -> None:
     assert found.probability == pytest.approx(1 - DOWN)
 
 
-def test_two_node_link_failure_splits_brain() -> None:
+def test_two_node_link_failure_is_split_brain() -> None:
     found = availability(ClusterConfig.of(2, two_node=True), FailureProbabilities(link=DOWN))
     assert found.split_brain == pytest.approx(1 - (1 - DOWN) ** 2)
     assert found.probability == pytest.approx((1 - DOWN) ** 2)
@@ -87,7 +87,7 @@ def test_isolated_node_counts_as_down() -> None:
     assert cut.split_brain == 0
 
 
-def test_isolated_site_keeps_quorum() -> None:
+def test_isolated_majority_site_keeps_quorum() -> None:
     found = availability(ClusterConfig.of(3), FailureProbabilities(links={1: 0.5}), sites=[(1, 2), (3,)])
     assert found.probability == pytest.approx(1)
 

@@ -48,7 +48,7 @@ def test_two_node_with_three_nodes_warns() -> None:
     assert verdict(report, "split brain").outcome is Reachability.HAPPENS
 
 
-def test_odd_tie_breaker_split_brain() -> None:
+def test_odd_votes_with_tie_breaker_split_brain() -> None:
     """With an odd number of votes and wait_for_all, two events are enough."""
     one = verdict(check(ClusterConfig.of(3, auto_tie_breaker=LOWEST, wait_for_all=True)), "split brain")
     assert len(events(one)) == 2
@@ -60,7 +60,7 @@ def test_last_man_standing_split_brain() -> None:
     assert any("window" in event for event in events(one))
 
 
-def test_one_failure_stops_plain_pair() -> None:
+def test_two_plain_nodes_tolerate_no_failure() -> None:
     assert outcome(ClusterConfig.of(2), "one failure ends it") is Reachability.HAPPENS
 
 
@@ -77,7 +77,7 @@ def test_split_brain_by_device_kind(nodes: int, kind: DeviceKind, expected: Reac
     assert outcome(ClusterConfig.of(nodes, device=DEVICE), "split brain", kind) is expected
 
 
-def test_excess_expected_votes_are_stuck() -> None:
+def test_excess_expected_votes_prevent_quorum() -> None:
     assert outcome(ClusterConfig.of(3, expected_votes=7), "stuck") is Reachability.HAPPENS
 
 
@@ -187,7 +187,7 @@ def summary(config: ClusterConfig, device: DeviceKind | None) -> list[object]:
 
 
 @pytest.mark.parametrize("name", MUTATIONS)
-def test_mutated_rule_changes_report(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_report_differs_if_rule_is_mutated(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     change, config, device = MUTATIONS[name]
     before = summary(config, device)
     change(monkeypatch)
@@ -195,7 +195,7 @@ def test_mutated_rule_changes_report(name: str, monkeypatch: pytest.MonkeyPatch)
 
 
 @pytest.mark.parametrize("nodes", [8, pytest.param(16, marks=pytest.mark.thorough)])
-def test_large_tie_breaker_cold_start(nodes: int) -> None:
+def test_minimal_sets_found_with_tie_breaker(nodes: int) -> None:
     """The minimal node sets are found even though the tie breaker makes node ids significant."""
     config = ClusterConfig.of(nodes, auto_tie_breaker=LOWEST)
     report = check(config, bounds=Bounds(states=1))
@@ -203,7 +203,7 @@ def test_large_tie_breaker_cold_start(nodes: int) -> None:
     assert {failure.size for failure in report.fatal_sets} == {nodes // 2, nodes // 2 + 1}
 
 
-def test_cold_start_undecided_at_set_limit(
+def test_cold_start_undecided_if_too_many_sets(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """With too many uneven node sets to try, the verdict is undecided instead of impossible."""

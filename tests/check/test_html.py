@@ -83,7 +83,7 @@ def test_unwritable_page_still_prints_report(tmp_path):
     assert result.stderr.endswith("page.html: No such file or directory\n")
 
 
-def test_missing_jinja2_names_extra(tmp_path, monkeypatch):
+def test_missing_jinja2_suggests_cli_extra(tmp_path, monkeypatch):
     monkeypatch.setattr("votequorum_ipc.cli.check.html.find_spec", lambda _: None)
     result = run("--html", tmp_path / "page.html", write(tmp_path, conf(3)))
     assert (result.exit_code, "votequorum-ipc[cli]" in result.stderr) == (1, True)
@@ -100,7 +100,7 @@ def test_frames_fit_without_overlap(sizes, first_id):
         assert a.x + a.width <= b.x or a.y + a.height <= b.y
 
 
-def test_single_node_curve_and_marker():
+def test_single_node_curve_equals_reference_line():
     """The curve of one node equals the reference line, and passes through the marker."""
     result = plot(Estimate(ClusterConfig.of(1), FailureProbabilities(node=0.01)))
     assert result.cluster == result.single_node

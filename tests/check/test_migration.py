@@ -184,7 +184,7 @@ HEAVY = conf(3).replace("nodeid: 2", "nodeid: 2\nquorum_votes: 3")
         (HEAVY, with_totem(HEAVY, "link_mode: rr"), [0, -1]),
     ],
 )
-def test_steps_state_tolerated_failures(old, new, survives):
+def test_each_step_reports_failure_tolerance(old, new, survives):
     assert [step.survives for step in plan(old, new).steps] == survives
 
 

@@ -41,7 +41,7 @@ def test_omissions_are_listed(
     assert [line.startswith(start) for line, start in zip(told, left_out, strict=True)] == [True] * len(told)
 
 
-def test_omission_prevents_cannot_happen() -> None:
+def test_incomplete_search_gives_bounded_verdict() -> None:
     report = check(ClusterConfig.of(5, last_man_standing=True), bounds=Bounds(faults=1))
     split = verdict(report, "split brain")
     assert split.outcome is Reachability.NOT_WITHIN
@@ -49,7 +49,7 @@ def test_omission_prevents_cannot_happen() -> None:
     assert shown["split brain"] == list(split.not_looked_at) != []
 
 
-def test_split_brain_limits_other_verdicts() -> None:
+def test_events_after_split_brain_are_omitted() -> None:
     """The search stops at a split brain, and the other verdicts list that as an omission."""
     flapping = verdict(check(ClusterConfig.of(3, two_node=True)), "flapping")
     assert (flapping.outcome, flapping.not_looked_at) == (
@@ -58,19 +58,19 @@ def test_split_brain_limits_other_verdicts() -> None:
     )
 
 
-def test_untried_orders_limit_memory_verdict(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_untried_orderings_give_bounded_verdict(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("votequorum_ipc.check.checker._MAX_NODES_FOR_ORDERING", 4)
     report = check(ClusterConfig.of(5, last_man_standing=True), bounds=Bounds(faults=1, states=20))
     assert verdict(report, "memory").outcome is Reachability.NOT_WITHIN
 
 
-def test_four_nodes_get_multiway_splits() -> None:
+def test_search_tries_multiway_partitions() -> None:
     """The search would miss this counterexample if it only tried two-way splits."""
     successors = Successors(HealthyCluster(ClusterConfig.of(4, wait_for_all=True)))
     assert Search(successors, [FLAPPING], Bounds()).run().found
 
 
-def test_flapping_mentions_message_order() -> None:
+def test_flapping_verdict_mentions_message_order() -> None:
     flapping = verdict(check(ClusterConfig.of(3, wait_for_all=True)), "flapping")
     assert flapping.outcome is Reachability.HAPPENS
     assert "sends its state first" in flapping.text

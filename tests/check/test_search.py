@@ -155,7 +155,7 @@ def test_proofs_agree_with_search(name: str) -> None:
         ),
     ],
 )
-def test_proof_reason_with_too_few_votes(config, device, reason):
+def test_proof_never_cites_impossible_vote_count(config, device, reason):
     """A proof must not state that a partition needs more votes than exist."""
     text = ruled_out(HealthyCluster(config, device))["split brain"]
     assert text.startswith(reason)
@@ -201,7 +201,7 @@ def test_fault_bound_limits_search() -> None:
     assert [one.outcome for one in outcomes] == [Reachability.NOT_WITHIN, Reachability.HAPPENS]
 
 
-def test_state_bound_leaves_undecided() -> None:
+def test_state_limit_gives_undecided_verdict() -> None:
     report = check(ClusterConfig.of(4, last_man_standing=True), bounds=Bounds(states=50, faults=4))
     assert report.effort.stopped is Stopped.STATES
     assert any(one.outcome is Reachability.UNSETTLED for one in report.verdicts)

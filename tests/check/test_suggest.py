@@ -50,7 +50,7 @@ def survives(suggestion: Suggestion, lost: tuple[int, ...]) -> bool:
 
 
 @pytest.mark.parametrize("name", REQUIREMENTS)
-def test_suggestions_survive_failures(name: str) -> None:
+def test_suggested_configs_survive_failures(name: str) -> None:
     listed = found(REQUIREMENTS[name])
     assert listed
     for suggestion in listed:
@@ -75,7 +75,7 @@ def test_two_equal_sites_need_third_site() -> None:
     }
 
 
-def test_tolerance_without_device_is_stated() -> None:
+def test_costs_include_tolerance_without_device() -> None:
     device = next(
         one for one in found(REQUIREMENTS["one of two sites"]) if one.name == "quorum device, ffsplit"
     )
@@ -83,7 +83,7 @@ def test_tolerance_without_device_is_stated() -> None:
     assert "while the device is down, the cluster can survive one node failure" in device.costs
 
 
-def test_more_nodes_as_last_resort() -> None:
+def test_adding_nodes_is_suggested_as_last_resort() -> None:
     (suggestion,) = found(Requirement(Goal.ANY_2_NODES, TWO))
     assert suggestion.nodeids_to_add == (3, 4, 5)
 
@@ -116,7 +116,7 @@ def test_invalid_sites_are_rejected(sites: tuple[tuple[int, ...], ...]) -> None:
         Requirement(Goal.SITE, FOUR, sites)
 
 
-def test_cli_suggests_for_file(tmp_path: Path) -> None:
+def test_cli_prints_suggestions_for_config_file(tmp_path: Path) -> None:
     result = run("--suggest", "any-node", "--seconds", "0.1", write(tmp_path, conf(2)))
     assert "Goal: a cluster of 2 nodes that survives the loss of any one node" in result.stdout
     assert "1. quorum device, ffsplit\n   - needs a machine for corosync-qnetd" in result.stdout

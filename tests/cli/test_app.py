@@ -48,7 +48,7 @@ def call(name: str) -> list[str]:
 
 
 @pytest.mark.parametrize("name", [name for name in ALL if name != "monitor"])
-def test_no_listener_error_message(name: str) -> None:
+def test_error_message_when_nothing_listens(name: str) -> None:
     result = run_cli(*call(name), "--json", "--address", "@nothing-listens-here")
     assert result.returncode == 1
     error = json.loads(result.stdout)["error"]
@@ -140,7 +140,7 @@ def test_subcommands_are_imported_lazily() -> None:
     assert python(code).stdout.splitlines()[-1] == "set()"
 
 
-def test_one_shot_imports_no_event_loop() -> None:
+def test_one_shot_commands_import_no_event_loop() -> None:
     asked = "status,setexpected 1,setvotes 1 1,cmap list,links,qdevice status,qdevice unregister"
     code = (
         f"{WATCH_IMPORTS}from votequorum_ipc.cli import main\n"
@@ -318,7 +318,7 @@ def non_ascii_cluster() -> Iterator[str]:
         yield cluster.address(1)
 
 
-def test_closed_streams_and_latin_1_output(non_ascii_cluster: str) -> None:
+def test_closed_or_latin_1_streams_still_exit_0(non_ascii_cluster: str) -> None:
     """Neither closed standard streams nor the output encoding change the exit status."""
     for redirected in (">&-", "2>&-", "<&- >&- 2>&-"):
         argv = ["sh", "-c", f'"$@" {redirected}', "sh", *COMMAND, "status", "--address", non_ascii_cluster]

@@ -139,7 +139,7 @@ def test_multiple_files_are_compared(tmp_path: Path) -> None:
     assert result.exit_code == 2
 
 
-def test_custom_property(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_custom_property_is_checked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "mine_to_check.py").write_text(
         "def alone(situation):\n    '''A node works alone.'''\n"
         "    return next((str(p.quorate) for p in situation.partitions if len(p.quorate) == 1), None)\n"
@@ -152,7 +152,7 @@ def test_custom_property(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Non
     ]
 
 
-def test_custom_property_with_builtin_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_custom_property_does_not_shadow_builtin(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The property also has no docstring."""
     (tmp_path / "named_alike.py").write_text("def stuck(situation):\n    \n    return 'always'\n")
     monkeypatch.syspath_prepend(tmp_path)
@@ -185,7 +185,7 @@ def test_ignored_option_warns(options: str, warning: str, tmp_path: Path) -> Non
 
 
 @pytest.mark.parametrize(("option", "prefix"), [("--replay", ""), ("--vqsim", "# ")])
-def test_estimate_follows_counterexample(option: str, prefix: str, tmp_path: Path) -> None:
+def test_availability_prints_after_counterexample(option: str, prefix: str, tmp_path: Path) -> None:
     file = write(tmp_path, conf(2, "two_node: 1"))
     result = run("--no-remedies", "--down", "0.01", option, "split brain", file)
     assert result.stdout.splitlines()[-1].startswith(f"{prefix}{file}: quorum with probability 0.999900")
@@ -213,7 +213,7 @@ def test_last_line_explains_exit_status(
         ("lms", 2, "a single node;", 0),
     ],
 )
-def test_single_node_device_dependency(
+def test_single_node_verdict_depends_on_votes(
     algorithm: str, node_votes: int, summary: str, code: int, tmp_path: Path
 ) -> None:
     device = ("device {", "model: net", "votes: 1", "net {", "host: q", f"algorithm: {algorithm}", "}", "}")
@@ -223,7 +223,7 @@ def test_single_node_device_dependency(
     assert result.exit_code == code
 
 
-def test_rules_show_quorum_and_tie_breaker(tmp_path: Path) -> None:
+def test_report_shows_quorum_and_tie_breaker(tmp_path: Path) -> None:
     ffsplit = ("device {", "model: net", "votes: 1", "net {", "host: q", "tie_breaker: highest", "}", "}")
     two_node = run("--no-remedies", write(tmp_path, conf(2, "two_node: 1"))).stdout
     device = run("--no-remedies", write(tmp_path, conf(2, *ffsplit))).stdout
@@ -253,7 +253,7 @@ def test_replay_needs_counterexample(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("accepted", "code"), [("split brain", 0), ("flapping", 2)])
-def test_accept_ignores_only_that_property(accepted: str, code: int, tmp_path: Path) -> None:
+def test_accept_option_covers_only_named_property(accepted: str, code: int, tmp_path: Path) -> None:
     file = write(tmp_path, conf(2, "two_node: 1"))
     result = run("--no-remedies", "--faults", "2", "--accept", accepted, file)
     assert (result.exit_code, "split brain: happens" in result.stdout) == (code, True)
@@ -289,7 +289,7 @@ def test_help_lists_every_option_once() -> None:
     assert sorted(listed) == sorted(options)
 
 
-def test_running_conf_from_cmap_keys() -> None:
+def test_running_config_is_built_from_cmap_keys() -> None:
     values: dict[str, Value] = {
         "quorum.provider": "corosync_votequorum",
         "quorum.wait_for_all": 1,

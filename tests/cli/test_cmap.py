@@ -87,7 +87,7 @@ def test_get_and_list_match_cmapctl(examples: Daemon) -> None:
     assert ours(examples, "get", "--quiet", *keys[:-1]).stdout == theirs(examples, "-q", "-g", *keys[:-1])
 
 
-def test_list_json_values(examples: Daemon) -> None:
+def test_json_listing_has_types_and_values(examples: Daemon) -> None:
     shape = json.loads(ours(examples, "list", "--json", "example.").stdout)
     found = {each["key"].removeprefix("example."): (each["type"], each["value"]) for each in shape["keys"]}
     assert found["u64"] == ("u64", 2**64 - 1)
@@ -116,7 +116,7 @@ def _keys(text: str) -> list[str]:
     return [line.partition(" = ")[0] for line in text.splitlines() if not line.startswith("runtime.config")]
 
 
-def test_delete_and_missing_key_error(examples: Daemon) -> None:
+def test_deleted_key_is_reported_as_missing(examples: Daemon) -> None:
     done = ours(examples, "delete", "example.i8", "example.u8")
     assert (done.returncode, done.stdout) == (0, "Deleted: example.i8\nDeleted: example.u8\n")
     assert "example.i8" not in theirs(examples, "example.")
@@ -126,7 +126,7 @@ def test_delete_and_missing_key_error(examples: Daemon) -> None:
         assert "key 'example.i8' does not exist" in refused.stderr
 
 
-def test_live_key_requires_yes(shm_daemon: Daemon) -> None:
+def test_changing_live_key_requires_yes_option(shm_daemon: Daemon) -> None:
     """corosync acts on changes to this key immediately."""
     key = "runtime.votequorum.cancel_wait_for_all"
     refused = ours(shm_daemon, "set", key, "u8", "1")
@@ -141,7 +141,7 @@ def test_live_key_requires_yes(shm_daemon: Daemon) -> None:
 
 
 @pytest.mark.parametrize(("answer", "code"), [("y", 0), ("n", 1)])
-def test_live_key_prompts_on_terminal(shm_daemon: Daemon, answer: str, code: int) -> None:
+def test_changing_live_key_prompts_on_terminal(shm_daemon: Daemon, answer: str, code: int) -> None:
     key = "logging.example"
     ours_end, terminal = pty.openpty()
     words = ("cmap", "set", key, "u8", "1")

@@ -42,7 +42,7 @@ def test_all_services_are_tried_by_default():
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_utf_8_bom_utf_16_and_binary_files(tmp_path, encoding):
+def test_bom_utf_16_and_binary_files_are_decoded(tmp_path, encoding):
     path = tmp_path / "dump.txt"
     path.write_bytes(f"{SETEXPECTED.hex(' ')}\r\n".encode(encoding))
     assert decode("", "votequorum", str(path)).exit_code == 0
@@ -79,7 +79,7 @@ def test_invalid_hex_error_is_one_line():
         (["votequorum"], 1, "no bytes found"),
     ],
 )
-def test_usage_errors_and_non_hex_input(words, code, message):
+def test_bad_arguments_or_input_are_rejected(words, code, message):
     result = decode("hello\n", *words)
     assert result.exit_code == code
     assert message in result.output

@@ -38,7 +38,7 @@ def test_steps_appear_in_order(output: str) -> None:
     assert re.search(".*".join(map(re.escape, expected)), output, re.DOTALL)
 
 
-def test_votes_follow_failures_and_device(output: str) -> None:
+def test_each_step_shows_votes_and_quorum(output: str) -> None:
     rows = re.findall(r"^    node \d +(?:.* (\d) of 3 votes, 2 needed +)?(\S.*)$", output, re.MULTILINE)
     assert [f"{votes} {verdict}".strip() for votes, verdict in rows] == [
         *["3 quorate", "3 quorate", "3 quorate"],

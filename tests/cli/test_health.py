@@ -96,7 +96,7 @@ async def test_two_node_peer_may_be_quorate() -> None:
     assert re.search(rf"^Missing: +{re.escape(said)}$", status.stdout, re.MULTILINE)
 
 
-async def test_empty_off_name_matches_no_node() -> None:
+async def test_empty_off_option_matches_no_node() -> None:
     nodes = tuple(NodeConfig(number, 1, "") for number in (1, 2, 3))
     async with simulated_cluster(config=ClusterConfig(nodes=nodes)) as cluster:
         cluster.kill(3)
@@ -175,7 +175,7 @@ async def test_single_node_with_spare_device_is_ok() -> None:
     assert "margin=" not in result.stdout
 
 
-def test_missing_metric_with_range_is_unknown() -> None:
+def test_missing_metric_with_threshold_is_unknown() -> None:
     assert _figure_state(None, "20", "") is HealthState.UNKNOWN
     assert _figure_state(None, "", "20") is HealthState.UNKNOWN
     assert _figure_state(None, "", "") is HealthState.OK

@@ -210,7 +210,7 @@ def test_unnamed_node_is_shown_by_id() -> None:
         ([link(3, True)], "gamma"),
     ],
 )
-def test_membership_mismatch_gets_remark(links: list[Link], node: str | None) -> None:
+def test_link_and_membership_mismatch_is_reported(links: list[Link], node: str | None) -> None:
     remarks = connectivity_remarks(STATUS, links)
     assert len(remarks) == (node is not None)
     assert all(node in remark for remark in remarks if node)

@@ -102,7 +102,7 @@ def test_votes_while_commands_succeed(shell: Shell, tmp_path: Path) -> None:
     assert "Votes:           1, once a device is registered\n" in shell.run("status")
 
 
-def test_wait_for_corosync(shell: Shell) -> None:
+def test_wait_option_retries_until_corosync_is_up(shell: Shell) -> None:
     shell.cluster.kill(1)
     assert "nothing is listening" in shell.run("run", "--name", "device", "--exec", "true", exits=1)
     with shell.device("--exec", "true", "--wait-for-corosync") as device:
@@ -111,7 +111,7 @@ def test_wait_for_corosync(shell: Shell) -> None:
         line(device, "device votes")
 
 
-def test_unregister_after_leave_registered(shell: Shell) -> None:
+def test_unregister_removes_leftover_device(shell: Shell) -> None:
     with shell.device("--exec", "false", "--exec", "true", "--require", "any", "--leave-registered") as it:
         assert "device votes: 1 of 2" in line(it)
         it.send_signal(signal.SIGINT)

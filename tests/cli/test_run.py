@@ -61,7 +61,9 @@ def test_command_ignoring_sigterm_is_killed(cluster: SimulatedClusterProxy) -> N
 
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "stopped"])
-def test_command_ends_if_run_dies_or_hangs(cluster: SimulatedClusterProxy, number: signal.Signals) -> None:
+def test_command_stops_if_wrapper_dies_or_hangs(
+    cluster: SimulatedClusterProxy, number: signal.Signals
+) -> None:
     shorten_timeouts(cluster)
     options = ["--stop-within", "2", "--cleanup", "echo cleaned"]
     with Run(cluster.address(1), *options, "--", "sh", "-c", IGNORES_SIGTERM) as run:
@@ -137,7 +139,7 @@ def test_failed_cleanup_exits_125(cluster: SimulatedClusterProxy) -> None:
     assert done.returncode == 125
 
 
-def test_sigterm_works_if_inherited_blocked(cluster: SimulatedClusterProxy) -> None:
+def test_sigterm_works_if_parent_blocked_it(cluster: SimulatedClusterProxy) -> None:
     """The parent both blocks and ignores SIGTERM."""
     shell = ["sh", "-c", "trap '' TERM; exec \"$@\"", "sh"]
     arguments = [
@@ -167,7 +169,7 @@ def test_signals_are_forwarded(cluster: SimulatedClusterProxy, number: signal.Si
         assert run.exit_code() == 5
 
 
-def test_sigterm_to_run_and_supervisor(cluster: SimulatedClusterProxy) -> None:
+def test_sigterm_to_both_processes_stops_cleanly(cluster: SimulatedClusterProxy) -> None:
     """A service manager may signal all processes of a unit concurrently."""
     script = "trap 'exit 7' TERM; echo works; while :; do sleep 0.1; done"
     with Run(cluster.address(1), "--cleanup", "echo cleaned", "--", "sh", "-c", script) as run:

@@ -249,7 +249,7 @@ def test_excessive_device_votes_warn(tmp_path: Path, prefix: str, votes: int, al
         assert served.errors() == ("" if alone else f"{warning}; {advice}\n")
 
 
-async def test_qdevice_on_after_external_unregister(tmp_path: Path, prefix: str) -> None:
+async def test_qdevice_on_reregisters_removed_device(tmp_path: Path, prefix: str) -> None:
     conf = tmp_path / "corosync.conf"
     conf.write_text(CONF.replace("wait_for_all: 1", "device {\n model: net\n votes: 2\n }"))
     with Served(tmp_path, "--prefix", prefix, "--config", str(conf)) as served:
@@ -452,7 +452,7 @@ def test_root_reaches_unprivileged_server(host_for_serve: Host, tmp_path: Path, 
         assert (theirs.returncode, theirs.stderr) == (0, "")
 
 
-def test_refuses_to_start_beside_corosync(start_daemon: StartDaemon) -> None:
+def test_refuses_to_start_if_corosync_is_running(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config())
     refused = votequorum_ipc(daemon, "serve")
     assert refused.returncode == 1

@@ -60,7 +60,7 @@ def test_margin_in_text_and_json(cluster3: Cluster) -> None:
     assert margin == {"nodes": 1, "fatal": [2, 3], "alone": [], "device": None}
 
 
-def test_margin_names_tie_breaker_node(start_cluster: StartCluster) -> None:
+def test_margin_identifies_tie_breaker_node(start_cluster: StartCluster) -> None:
     options: dict[str, str | int] = {"auto_tie_breaker": 1, "auto_tie_breaker_node": "2 1"}
     cluster = start_cluster(Config(nodes=(Node(1), Node(2)), quorum=options))
     assert status(cluster[1])["margin"]["alone"] == [2]
@@ -222,7 +222,7 @@ async def test_groups_match_cpgtool(daemon: Daemon) -> None:
     assert re.search(rf"^a b +{os.getpid()}  node1$", text, re.MULTILINE)
 
 
-async def test_wait_for_members() -> None:
+async def test_wait_for_option_blocks_until_nodes_join() -> None:
     async with simulated_cluster(nodes=3) as cluster:
         cluster.kill(3)
         arguments = ["status", "--address", cluster.address(1), "--wait-for", "node3", "--wait-for", "2"]
@@ -246,7 +246,7 @@ async def test_wait_for_members() -> None:
     assert (typo.returncode, typo.stderr) == (1, "votequorum-ipc: not in the node list: nod1\n")
 
 
-def test_wait_for_retries_without_daemon() -> None:
+def test_wait_for_option_retries_without_daemon() -> None:
     address = f"@not-running-{os.getpid()}-{{service}}"
     result = run_cli("status", "--address", address, "--wait-for", "1", "--timeout", "0.5")
     assert (result.returncode, result.stderr) == (
@@ -294,7 +294,7 @@ def test_socket_path_finds_all_services(start_daemon: StartDaemon) -> None:
     assert (shape["quorate"], shape["provider"], member["name"]) == (True, "corosync_votequorum", "node1")
 
 
-def test_only_votequorum_is_reachable(start_daemon: StartDaemon, tmp_path: Path) -> None:
+def test_status_is_partial_with_only_votequorum(start_daemon: StartDaemon, tmp_path: Path) -> None:
     """Votes and members are unchanged, and everything else is unknown."""
     options = {"auto_tie_breaker": 1, "wait_for_all": 1}
     daemon = start_daemon(Config(filesystem_sockets=True, quorum=options))

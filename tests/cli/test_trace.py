@@ -88,13 +88,13 @@ def test_replay_uses_recorded_times(tmp_path):
     assert lines[0].endswith("votequorum.getinfo(nodeid 1) = (not in this file)")
 
 
-def test_errors_filter():
+def test_errors_filter_shows_only_failed_calls():
     found = replay_json("cmapctl", "--errors")
     assert {each["error"] for each in found} == {"NOT_EXIST"}
     assert {each["call"] for each in found} == {"get"}
 
 
-def test_errors_filter_shows_problems(tmp_path):
+def test_errors_filter_shows_refused_connections(tmp_path):
     path = record_calls(tmp_path / "file", [0], "was refused")
     output = CliRunner().invoke(app, ["trace", "--errors", "--read", str(path)]).output
     assert "was refused" in output
@@ -316,7 +316,7 @@ async def test_other_service_recording_is_readable(tmp_path, prefix):
     assert messages == [("request", request.hex()), ("response", request.hex())]
 
 
-async def test_services_of_two_servers_fail(shm_daemon):
+async def test_tracing_two_servers_is_rejected(shm_daemon):
     with shm_daemon.namespace():
         async with open_server() as server:
             server.listen(Echo("echo"))
@@ -326,7 +326,7 @@ async def test_services_of_two_servers_fail(shm_daemon):
     assert "different processes" in result.stderr
 
 
-def test_needs_only_requested_service(tmp_path, monkeypatch):
+def test_unrequested_services_may_be_absent(tmp_path, monkeypatch):
     monkeypatch.setattr(simulation, "NODE_SERVICES", (VotequorumService,))
     with simulated_cluster_in_thread(1) as cluster:
         options = ["--address", cluster.address(1), "--service", "votequorum"]

@@ -104,7 +104,7 @@ def test_uids_and_gids_are_listed() -> None:
     assert (conf.uids, conf.gids) == (("33", "hacluster"), ("haclient",))
 
 
-def test_device_algorithm() -> None:
+def test_device_algorithm_is_parsed() -> None:
     text = with_options("device {", "model: net", "votes: 1", "net {", "algorithm: lms", "}", "}")
     assert parse_corosync_conf(text).device_algorithm == "lms"
     assert parse_corosync_conf(CONF).device_algorithm is None
@@ -119,7 +119,7 @@ def test_parsing_is_linear_in_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
     assert 100 <= parse.call_count <= 300
 
 
-def test_inactive_device_and_tie_breaker() -> None:
+def test_partial_device_or_tie_breaker_is_ignored() -> None:
     """A device without a model is ignored, and auto_tie_breaker_node alone enables nothing."""
     conf = parse_corosync_conf(with_options("auto_tie_breaker_node: 1", "device {", "votes: 1", "}"))
     assert conf.cluster.device is None
@@ -229,7 +229,7 @@ def only_warning(conf: CorosyncConf) -> str:
     return warning
 
 
-def test_misplaced_key_names_right_section() -> None:
+def test_misplaced_key_warning_suggests_section() -> None:
     conf = parse_corosync_conf(CONF.replace("version: 2", "version: 2\n two_node: 1"))
     assert not conf.cluster.two_node
     assert "line 3: totem.two_node" in only_warning(conf)

@@ -96,7 +96,7 @@ def test_multicast_waits_for_new_ring():
     assert info(cluster, 2, of=1).node_votes == 2
 
 
-def test_pause_without_detection_delay():
+def test_paused_node_is_dropped_and_rejoins():
     cluster = three(detection_delay=False)
     cluster.pause(1)
     cluster.advance(60)

@@ -57,7 +57,7 @@ def test_setvotes_reaches_peers_later() -> None:
     assert (info(cluster, 1, 2).node_votes, info(cluster, 2, 2).node_votes) == (2, 2)
 
 
-def test_disconnect_during_registration() -> None:
+def test_registration_completes_after_disconnect() -> None:
     """The registration still takes effect, and no response is sent."""
     cluster = started(DEVICE, Latency(seed=1))
     conn = client(cluster)
@@ -80,7 +80,7 @@ def test_seed_decides_registration_race() -> None:
     assert {winner(seed) for seed in range(20)} == {"one", "two"}
 
 
-def test_shutdown_passes_through_leaving() -> None:
+def test_node_state_is_leaving_during_shutdown() -> None:
     cluster = started(ClusterConfig.of(3, allow_downscale=True), Latency(seed=1))
     cluster.leave(3)
     assert 3 not in cluster.nodes
@@ -93,7 +93,7 @@ def test_shutdown_passes_through_leaving() -> None:
     assert cluster.partitions() == [(1, 2)]
 
 
-def test_restart_during_shutdown() -> None:
+def test_node_restarted_during_shutdown_rejoins() -> None:
     cluster = started(ClusterConfig.of(3), Latency(seed=1))
     cluster.leave(3)
     cluster.up(3)

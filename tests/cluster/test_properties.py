@@ -115,7 +115,7 @@ def test_one_immediate_response_per_request(config: ClusterConfig, script: list[
 
 
 @given(four_nodes, inputs)
-def test_database_sums_match_members(config: ClusterConfig, script: list[tuple[str, object]]) -> None:
+def test_vote_totals_match_member_votes(config: ClusterConfig, script: list[tuple[str, object]]) -> None:
     for cluster, _ in play(config, script):
         for node in cluster.nodes.values():
             db = node.votequorum.db

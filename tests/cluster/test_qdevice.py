@@ -44,7 +44,7 @@ def pair() -> Cluster:
     return cluster_of(2, device=ONE_VOTE)
 
 
-def test_unregistered_device_is_expected() -> None:
+def test_expected_votes_count_unregistered_device() -> None:
     """The device's vote counts toward the expected votes before the device registers."""
     assert (info(pair(), 1).node_expected_votes, info(pair(), 1).total_votes) == (3, 2)
 
@@ -71,7 +71,7 @@ def test_device_name_reaches_all_nodes() -> None:
     assert info(cluster, 2).qdevice_name == DEVICE
 
 
-def test_register_same_name_twice() -> None:
+def test_registering_same_name_twice_succeeds() -> None:
     cluster = pair()
     register(cluster, 1)
     assert error(cluster, 1, QdeviceRegister(DEVICE)) is CsErrorCode.OK
@@ -100,7 +100,7 @@ def test_poll_adds_vote_on_own_node_only() -> None:
     assert (info(cluster, 1).total_votes, info(cluster, 2).total_votes) == (3, 2)
 
 
-def test_reload_to_two_node_with_live_device() -> None:
+def test_removed_device_still_counts_in_two_node() -> None:
     """On the node where it votes, the removed device still counts as a third member."""
     cluster = pair()
     live_device(cluster, 1)
@@ -116,7 +116,7 @@ def test_device_vote_keeps_node_quorate() -> None:
     assert quorate(cluster) == {1}
 
 
-def test_poll_without_vote_keeps_alive() -> None:
+def test_poll_without_vote_keeps_device_alive() -> None:
     cluster = pair()
     conn = live_device(cluster, 1)
     poll(cluster, conn, vote=False)
@@ -343,7 +343,7 @@ def device_votes(cluster: Cluster) -> list[int]:
     return [info(cluster, nodeid).qdevice_votes for nodeid in cluster.nodes]
 
 
-def test_device_votes_spread_on_heal() -> None:
+def test_higher_device_votes_propagate_on_heal() -> None:
     assert device_votes(split_and_set(1, to=2)) == [2, 2, 2, 2, 2]
 
 
@@ -352,7 +352,7 @@ def test_rejoining_node_restores_old_votes() -> None:
     assert device_votes(split_and_set(2, to=1)) == [2, 2, 2, 2, 2]
 
 
-def test_only_inquorate_node_lowers_votes() -> None:
+def test_device_votes_drop_only_on_inquorate_node() -> None:
     """The device's votes decrease only on an inquorate node that hears from a quorate node.
 
     Node 1 announces the old, higher votes, and quorate nodes always accept an increase.

@@ -43,7 +43,7 @@ def test_reload_publishes_two_node() -> None:
     assert value(cluster, "two_node") == 1
 
 
-def test_reload_publishes_can_operate() -> None:
+def test_reload_updates_qdevice_can_operate_key() -> None:
     cluster = cluster_of(3)
     assert value(cluster, "qdevice_can_operate") is None
     cluster.reload(replace(cluster.config, device=DeviceConfig(votes=1)))
@@ -62,7 +62,7 @@ def test_removing_two_node_ends_wait_for_all() -> None:
     assert value(cluster, "wait_for_all_status") == 0
 
 
-def test_excluded_device_can_only_unregister() -> None:
+def test_disabled_device_can_only_unregister() -> None:
     cluster = cluster_of(2, device=DeviceConfig(votes=1))
     live_device(cluster, 1)
     cluster.reload(replace(cluster.config, expected_votes=2))
@@ -70,14 +70,14 @@ def test_excluded_device_can_only_unregister() -> None:
     assert error(cluster, 1, QdeviceUnregister(DEVICE)) is CsErrorCode.OK
 
 
-def test_register_after_unregister() -> None:
+def test_device_can_register_after_unregister() -> None:
     cluster = cluster_of(2, device=DeviceConfig(votes=1))
     for _ in range(2):
         register(cluster, 1)
         assert error(cluster, 1, QdeviceUnregister(DEVICE)) is CsErrorCode.OK
 
 
-def test_setvotes_with_two_node() -> None:
+def test_setvotes_is_allowed_with_two_node() -> None:
     cluster = cluster_of(2, two_node=True)
     assert error(cluster, 1, SetVotes(2, 2)) is CsErrorCode.OK
     assert (info(cluster, 1, of=2).node_votes, info(cluster, 1).total_votes) == (2, 3)

@@ -90,7 +90,7 @@ def test_getinfo_option_flags() -> None:
     )
 
 
-def test_getinfo_unknown_node() -> None:
+def test_getinfo_fails_for_unknown_node() -> None:
     assert error(cluster_of(3), 1, GetInfo(9)) is CsErrorCode.NOT_EXIST
 
 
@@ -107,14 +107,14 @@ def test_setexpected_makes_minority_quorate() -> None:
     assert quorate(cluster) == {1, 2}
 
 
-def test_setvotes_allows_dominant_node() -> None:
+def test_setvotes_can_give_one_node_the_majority() -> None:
     """The new quorum is calculated from the votes that are present after the change."""
     cluster = cluster_of(3)
     assert error(cluster, 1, SetVotes(1, 100)) is CsErrorCode.OK
     assert (info(cluster, 2).total_votes, info(cluster, 2).quorum) == (102, 52)
 
 
-def test_setexpected_rejects_below_total() -> None:
+def test_setexpected_below_total_votes_fails() -> None:
     assert error(cluster_of(3), 1, SetExpected(2)) is CsErrorCode.INVALID_PARAM
 
 
@@ -122,7 +122,7 @@ def test_setexpected_rejects_quorum_loss() -> None:
     assert error(cluster_of(3), 1, SetExpected(6)) is CsErrorCode.INVALID_PARAM
 
 
-def test_setexpected_increase_when_inquorate() -> None:
+def test_inquorate_node_can_raise_expected_votes() -> None:
     cluster = cluster_of(3)
     cluster.kill(2, 3)
     assert error(cluster, 1, SetExpected(9)) is CsErrorCode.OK
@@ -151,7 +151,7 @@ def test_setvotes_increases_expected_votes() -> None:
     assert ExpectedVotesNotification(8, 5) in sent_to(client, cluster.request(client, SetVotes(2, 3)))
 
 
-def test_setvotes_unknown_node() -> None:
+def test_setvotes_fails_for_unknown_node() -> None:
     assert error(cluster_of(3), 1, SetVotes(9, 1)) is CsErrorCode.NAME_NOT_FOUND
 
 
@@ -188,7 +188,7 @@ def test_trackstart_sends_state_first(flags: TrackFlags) -> None:
     ]
 
 
-def test_changes_only_sends_no_initial_state() -> None:
+def test_track_changes_only_skips_initial_state() -> None:
     cluster = cluster_of(1)
     conn = cluster.connect(1, ServiceKind.VOTEQUORUM)
     request = TrackStart(TrackFlags.CHANGES_ONLY, 7)
@@ -218,7 +218,7 @@ def test_trackstop_stops_events() -> None:
     assert sent_to(client, cluster.kill(2)) == []
 
 
-def test_trackstop_without_trackstart() -> None:
+def test_trackstop_without_trackstart_fails() -> None:
     assert error(cluster_of(1), 1, TrackStop()) is CsErrorCode.NOT_EXIST
 
 
@@ -424,13 +424,13 @@ def test_token_loss_forms_new_ring() -> None:
     assert (cluster.node(1).ring_id, cluster.node(1).members) == (RingId(1, 13), (1, 2, 3))
 
 
-def test_partition_groups_unlisted_nodes() -> None:
+def test_unlisted_nodes_form_one_partition() -> None:
     cluster = cluster_of(4)
     cluster.partition({2})
     assert cluster.partitions() == [(1, 3, 4), (2,)]
 
 
-def test_partition_applies_before_start() -> None:
+def test_partition_applies_to_nodes_started_later() -> None:
     cluster = Cluster(ClusterConfig.of(3))
     cluster.partition({1}, {2, 3})
     cluster.up(1, 2, 3)

@@ -96,13 +96,13 @@ def test_two_node_implies_wait_for_all() -> None:
     assert quorate(cluster) == set()
 
 
-def test_two_node_without_wait_for_all() -> None:
+def test_lone_node_quorate_without_wait_for_all() -> None:
     cluster = Cluster(ClusterConfig.of(2, two_node=True, wait_for_all=False))
     cluster.up(1)
     assert quorate(cluster) == {1}
 
 
-def test_two_node_with_three_members() -> None:
+def test_two_node_is_ignored_with_three_members() -> None:
     cluster = cluster_of(3, two_node=True)
     assert info(cluster, 1).quorum == 2
 
@@ -138,7 +138,7 @@ def test_wait_for_all_ends_when_all_rejoin() -> None:
     assert quorate(cluster) == {1, 2, 3}
 
 
-def test_wait_for_all_joining_quorate_nodes() -> None:
+def test_wait_for_all_skipped_if_peers_quorate() -> None:
     """A node that joins a quorate partition need not wait for the missing nodes."""
     cluster = cluster_of(5, wait_for_all=True)
     cluster.kill(4, 5)
@@ -181,7 +181,7 @@ def test_last_man_shrinks_to_two_nodes() -> None:
     assert quorate(cluster) == set()
 
 
-def test_last_man_tie_breaker_shrinks_to_one() -> None:
+def test_last_man_and_tie_breaker_allow_one_node() -> None:
     cluster = cluster_of(4, last_man_standing=True, auto_tie_breaker=TieBreaker.LOWEST)
     for lost in (4, 3, 2):
         cluster.kill(lost)
@@ -269,7 +269,7 @@ def test_tie_breaker_needs_half_of_votes() -> None:
     assert quorate(cluster) == {2, 3, 4}
 
 
-def test_tie_breaker_at_cold_start() -> None:
+def test_tie_breaker_is_ignored_at_cold_start() -> None:
     """Half of the nodes are not quorate if they start alone, even with the lowest node among them."""
     cluster = Cluster(ClusterConfig.of(4, auto_tie_breaker=TieBreaker.LOWEST))
     cluster.up(1, 2)
@@ -279,7 +279,7 @@ def test_tie_breaker_at_cold_start() -> None:
 # -- allow_downscale and expected_votes_tracking ---------------------------------------------------------
 
 
-def test_downscale_removes_leaving_votes() -> None:
+def test_downscale_drops_votes_of_leaving_nodes() -> None:
     cluster = cluster_of(5, allow_downscale=True)
     cluster.kill(4, 5)
     error(cluster, 1, SetExpected(3))

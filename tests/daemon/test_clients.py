@@ -208,7 +208,7 @@ async def test_silent_device_vote_expires(pair: SimulatedCluster) -> None:
     assert (await vq.getinfo()).qdevice_name == ""
 
 
-async def test_keep_time_follows_clock(
+async def test_keep_time_advances_simulated_time(
     pair: SimulatedCluster, autojump_clock: trio.testing.MockClock
 ) -> None:
     vq = await pair.connect(1)
@@ -249,7 +249,7 @@ async def test_only_votequorum_responds_in_sync(pair: SimulatedCluster) -> None:
 # --- quorum ---
 
 
-async def test_quorum_models_0_and_1(cluster: SimulatedCluster) -> None:
+async def test_quorum_events_depend_on_api_model(cluster: SimulatedCluster) -> None:
     old, new = await cluster.connect_quorum(1, model=0), await cluster.connect_quorum(1, model=1)
     for quorum in (old, new):
         assert quorum.quorum_type is QuorumType.SET
@@ -272,7 +272,7 @@ async def test_quorum_models_0_and_1(cluster: SimulatedCluster) -> None:
 # --- cmap and cfg ---
 
 
-async def test_cmap_get_keys_and_track(cluster: SimulatedCluster) -> None:
+async def test_cmap_reads_lists_and_tracks_keys(cluster: SimulatedCluster) -> None:
     async with await Cmap.initialize(address=cluster.address(2)) as cmap:
         assert await cmap.get("totem.cluster_name") == "simulated"
         assert await cmap.get("nodelist.local_node_pos") == 1
@@ -306,7 +306,7 @@ async def test_cmap_rejects_unknown_track_flags(cluster: SimulatedCluster) -> No
 
 
 @pytest.mark.parametrize("value", [1, 7])
-async def test_cancel_wait_for_all_key(transport: TransportName, value: int) -> None:
+async def test_cancel_wait_for_all_grants_quorum(transport: TransportName, value: int) -> None:
     from votequorum_ipc.ipc import connect
     from votequorum_ipc.wire import cmap as cmap_wire
 

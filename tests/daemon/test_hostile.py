@@ -158,7 +158,7 @@ async def test_harmless_tampering_is_ignored(
         responses.close()
 
 
-async def test_one_doorbell_serves_all_requests(hostile: HostileClient, good_client: Votequorum) -> None:
+async def test_one_wakeup_byte_serves_all_requests(hostile: HostileClient, good_client: Votequorum) -> None:
     ring = Ring.open(hostile.response.request, 8192)
     responses = Ring.open(hostile.response.response, 8192)
     try:
@@ -526,7 +526,7 @@ def unread(sock: socket.socket) -> int:
     return int(struct.unpack("i", fcntl.ioctl(sock, termios.TIOCOUTQ, bytes(4)))[0])
 
 
-async def test_late_doorbell_is_consumed(hostile: HostileClient) -> None:
+async def test_late_wakeup_byte_is_consumed(hostile: HostileClient) -> None:
     """The server handles both requests on the first notification byte, so the second byte arrives late."""
     ring = Ring.open(hostile.response.request, hostile.response.max_msg_size)
     assert ring.write(GETINFO)

@@ -58,7 +58,7 @@ async def test_redundant_link_failure(
     assert (values["connected"], values["up_count"], values["down_count"]) == (1, 1, 1)
 
 
-async def test_counters_outlive_history_limit(
+async def test_link_counters_survive_history_trimming(
     cluster: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(knet, "_MAX_SNAPSHOTS", 4)

@@ -9,7 +9,7 @@ from votequorum_ipc.testing import DeviceConfig, Latency, simulated_cluster
 
 
 @pytest.mark.parametrize("latency", [None, Latency(seed=1)])
-async def test_device_votes_until_changed(latency: Latency | None) -> None:
+async def test_device_vote_persists_until_changed(latency: Latency | None) -> None:
     async with simulated_cluster(3, device=DeviceConfig(votes=2), latency=latency) as cluster:
         votequorum = await cluster.connect(1)
 

@@ -120,7 +120,7 @@ async def test_unread_events_are_queued_in_order(echo: Echo) -> None:
             assert [await connection.next_event() for _ in sent] == sent
 
 
-async def test_event_doorbells_are_not_lost() -> None:
+async def test_event_wakeup_bytes_are_not_lost() -> None:
     """Read events the way C clients do, by consuming one notification byte before each event.
 
     The socket only has space for about 300 notification bytes, while the ring holds many more events.
@@ -213,7 +213,7 @@ async def test_event_bursts_wait_for_ring_space() -> None:
 # --- access ---
 
 
-async def test_starting_server_returns_try_again(server: Server, echo: Echo) -> None:
+async def test_connect_before_ready_raises_try_again(server: Server, echo: Echo) -> None:
     server.admission.ready = False
     with pytest.raises(TryAgain):
         await connect("echo", address=ADDRESS)
@@ -289,7 +289,7 @@ async def test_invalid_address_is_rejected(server: Server) -> None:
         server.listen(Echo(), "/no/such/directory/{service}")
 
 
-async def test_withdraw_disconnects_immediately(server: Server) -> None:
+async def test_withdrawn_listener_drops_its_clients(server: Server) -> None:
     listener = server.listen(Echo(), ADDRESS)
     async with await connect("echo", address=ADDRESS) as connection:
         server.withdraw(listener)
@@ -343,7 +343,7 @@ async def test_forked_child_releases_sockets(server: Server) -> None:
                     assert await again.request(message(24)) == message(24)
 
 
-async def test_close_in_child_spares_parent(server: Server, tmp_path: Path) -> None:
+async def test_close_after_fork_keeps_parent_serving(server: Server, tmp_path: Path) -> None:
     server.listen(Echo(), tmp_path / "echo")
     async with await connect("echo", address=tmp_path / "echo") as connection:
         before = connections_files()
@@ -370,7 +370,7 @@ async def test_close_works_with_duplicated_socket(echo: Echo) -> None:
 # --- what a C client would see ---
 
 
-def test_refusal_is_zero_after_header() -> None:
+def test_handshake_refusal_is_zero_padded() -> None:
     raw = status(CONNECTION_RESPONSE, -13)
     assert len(raw) == 12328
     assert struct.unpack_from("=i4xi4xi", raw) == (-1, 12328, -13)

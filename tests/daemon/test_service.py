@@ -43,12 +43,12 @@ async def test_subclass_may_shadow_new_attributes(name, value):
     assert await ping(service) == CsErrorCode.OK
 
 
-async def test_busy_refuses_requests():
+async def test_busy_service_returns_try_again():
     service = Ping()
     service.busy = True
     assert await ping(service) == CsErrorCode.TRY_AGAIN
 
 
-def test_route_needs_fixed_id():
+def test_route_without_fixed_id_is_rejected():
     with pytest.raises(ValueError, match="no fixed id"):
         routes((request("any", None, "req_any"), Ping.ping))

@@ -58,12 +58,12 @@ def test_control_characters_are_escaped(layout, fields):
     assert describe(layout, layout.encode(**fields)).isprintable()
 
 
-def test_malformed_message_names_problem():
+def test_malformed_message_is_explained():
     assert describe(votequorum.GETINFO, b"\0" * 24).startswith("malformed: getinfo request.size: ")
     assert describe(votequorum.GETINFO_RESPONSE, b"").startswith("malformed: ")
 
 
-def test_changes_matches_mutating_requests():
+def test_mutating_requests_are_identified():
     assert changes(votequorum.SETVOTES)
     assert not changes(votequorum.GETINFO)
     assert not changes(cmap.SET_RESPONSE)

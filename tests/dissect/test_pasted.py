@@ -144,7 +144,7 @@ def test_gdb_output_is_parsed(command, paste):
 
 
 @given(st.binary(min_size=1, max_size=40) | st.text("0123abc .|", min_size=1, max_size=40).map(str.encode))
-def test_collapsed_xxd_with_hexlike_text(data):
+def test_xxd_with_collapsed_spaces_is_parsed(data):
     assert [found.data for found in pasted(collapsed(xxd(data)))] == [data]
 
 
@@ -197,7 +197,7 @@ def test_strace_output_has_direction():
         pytest.param("{:06x} {}", "{:06x}", id="od -A x -t x1"),
     ],
 )
-def test_repeat_marker_at_end_of_dump(form, size):
+def test_trailing_repeat_marker_is_expanded(form, size):
     data = REQUEST[:32] + bytes(288)
     rows = [form.format(start, data[start:][:16].hex(" ")) for start in (0, 16, 32)]
     assert [found.data for found in pasted("\n".join([*rows, "*", size.format(320)]))] == [data]
@@ -240,7 +240,7 @@ CALL = f'sendto(5, "{escaped(SETVOTES)}", 24, MSG_NOSIGNAL, NULL, 0) = 24'
         (CALL.replace("x03", "xO3"), r"line 1: unterminated or invalid string near \x00\xO3"),
     ],
 )
-def test_malformed_dump_error_names_line(text, problem):
+def test_malformed_dump_error_has_line_number(text, problem):
     """A typo must raise an error instead of yielding a different message."""
     with pytest.raises(MessageError) as raised:
         pasted(text)

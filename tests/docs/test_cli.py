@@ -161,7 +161,7 @@ def test_monitor_output_matches_page(capsys: pytest.CaptureFixture[str]) -> None
     assert printed == documented
 
 
-def test_set_commands_match_page() -> None:
+def test_setter_command_output_matches_page() -> None:
     """A new cluster must accept the commands in the order in which the page shows them."""
     shown = re.findall(r"^\$ votequorum-ipc (set\w+ .*)\n(.*\n)", TEXT, re.MULTILINE)
     assert len(shown) == 2

@@ -50,11 +50,11 @@ def test_pytest_output_matches_page(tmp_path):
         assert " ".join(line.removeprefix("E").split()) in output
 
 
-def test_fix_passes_counterexample():
+def test_fixed_example_passes_counterexample():
     assert leaders_under(NAIVE + FIX, [("pause", 1)]) == {1}
 
 
-def test_fix_requires_hold_off():
+def test_no_hold_off_allows_two_leaders():
     """Detecting a hang is not enough: two leaders remain if the majority restarts."""
     majority_restarts = [("partition", (1,)), ("kill", 2), ("kill", 3), ("up", 2), ("up", 3)]
     without_hold_off = FIX.replace("> hold_off", "> 0")
@@ -63,7 +63,7 @@ def test_fix_requires_hold_off():
 
 
 @pytest.mark.thorough
-def test_fix_passes_random_schedules():
+def test_fixed_example_passes_random_schedules():
     load(seeded(NAIVE) + FIX)["test_at_most_one_leader"]()
 
 
@@ -79,7 +79,7 @@ def test_oracle_ignores_stale_quorum():
         assert [has_quorum(cluster, node) for node in (3, 4)] == [False, False]
 
 
-def test_asyncio_example_detects_a_wrong_yes():
+def test_asyncio_example_detects_false_quorum():
     schedule = (Happening("kill", (3,)), Happening("partition", ((1,),)))
     load(ASYNCIO)["test_writes_need_quorum"].hypothesis.inner_test(schedule)
     careless = ASYNCIO.replace("return bool(view.state)", "return bool(view.members)")

@@ -151,7 +151,7 @@ def test_script_prints_quorate(served: Served) -> None:
     assert (done.stdout, done.stderr, done.returncode) == ("quorate\n", "", 0)
 
 
-def test_script_without_provider(start_daemon) -> None:
+def test_script_without_quorum_provider_exits_1(start_daemon) -> None:
     """Such a daemon claims to be quorate, even on an isolated node."""
     daemon = start_daemon(Config(provider=None))
     done = daemon.run([sys.executable, "-c", block("check-in-a-script")])
@@ -175,7 +175,7 @@ def test_shell_script_with_quorum(served: Served) -> None:
     assert "starting the backup" in run(served.host, "sh", "-c", block("check-in-a-script", "sh")).stdout
 
 
-def test_alert_mails_on_start_and_exit(served: Served, tmp_path: Path) -> None:
+def test_alert_sends_mail_on_start_and_exit(served: Served, tmp_path: Path) -> None:
     """We replace `mail` with a fake that records the subject lines."""
     sent = tmp_path / "sent"
     os.mkfifo(sent)

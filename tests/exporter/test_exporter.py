@@ -189,7 +189,7 @@ async def _register_and_poll(cluster: SimulatedCluster, vote: bool) -> None:
             await device.qdevice_poll("witness", int(vote), RingId(ring_id.nodeid, ring_id.seq))
 
 
-def test_link_metrics_and_frozen_daemon(
+def test_metrics_show_failed_link_and_freeze(
     start_cluster: StartCluster,
 ) -> None:
     """A frozen daemon makes quorum unknown, and a failed link counts as a ring error."""
@@ -307,7 +307,7 @@ def test_textfile_refuses_fifo(tmp_path: Path) -> None:
     assert (result.returncode, pipe.is_fifo()) == (64, True)
 
 
-def test_once_fails_on_early_sigterm() -> None:
+def test_once_option_fails_on_early_sigterm() -> None:
     """`--once` must not exit with status 0 before it knows the quorum state."""
     address = f"@hangs-{os.getpid()}-{{service}}"
     with contextlib.ExitStack() as stack:
@@ -361,7 +361,7 @@ def _fetch_metrics(address: str) -> str:
         return text_of(url)
 
 
-async def test_cfg_failure_omits_ring_errors(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_ring_errors_metric_absent_if_cfg_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     """Without the cfg service, links must not be reported as healthy."""
 
     async def refuses(*_: object) -> NoReturn:

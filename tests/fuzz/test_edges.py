@@ -80,14 +80,14 @@ def test_guided_run_requires_coverage(tmp_path: Path) -> None:
         )
 
 
-def test_guided_without_coverage_usage_error(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
+def test_guided_option_without_coverage_exits_64(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     with pytest.raises(SystemExit) as exit_:
         command.main(["client", "--guided", "--corpus", str(tmp_path)])
     assert exit_.value.code == command.USAGE
     assert "set COROSYNC to an instrumented daemon" in capsys.readouterr().err
 
 
-def test_edges_read_from_shared_file() -> None:
+def test_coverage_is_read_from_shared_file() -> None:
     with edges_of_daemons() as edges:
         with Path(os.environ[VARIABLE]).open("r+b") as file:
             file.seek(EDGES - 1)

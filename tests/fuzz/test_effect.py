@@ -40,7 +40,7 @@ def failure_of(module: Any, examples: int = 400, seed: int = SEED) -> BaseExcept
     return caught.value
 
 
-def test_codec_finds_unvalidated_string(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_codec_fuzzer_finds_unvalidated_string(monkeypatch: pytest.MonkeyPatch) -> None:
     getinfo = MESSAGES["votequorum", "getinfo response"]
     decode = getinfo.decode
 
@@ -57,13 +57,13 @@ def _of_one_message(layout: Layout) -> Any:
     return replace(target, cases=almost_valid(frames_of("votequorum", layout)))
 
 
-def test_ring_finds_missing_margin(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ring_fuzzer_finds_missing_margin(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ring_module, "_MARGIN", ring_module._MARGIN - 4)
     monkeypatch.setattr(ring, "TARGETS", [replace(ring.TARGETS[0], cases=ring_scripts())])
     assert isinstance(failure_of(ring, seed=7), AssertionError | MessageError)
 
 
-def test_ring_finds_unchecked_length(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ring_fuzzer_finds_unchecked_length(monkeypatch: pytest.MonkeyPatch) -> None:
     read = ring_module.Ring.read
 
     def credulous(self: ring_module.Ring) -> bytes | None:
@@ -112,27 +112,27 @@ def bursts_of_nodelists(monkeypatch: pytest.MonkeyPatch, decode: Callable[[bytes
     return failure_of(client, examples=3)
 
 
-def test_client_finds_unexpected_exception(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_client_fuzzer_finds_unexpected_exception(monkeypatch: pytest.MonkeyPatch) -> None:
     def unchecked(data: bytes) -> Any:
         return struct.unpack_from("=I", data, struct.unpack_from("=I", data, 48)[0])
 
     assert "error: unpack_from requires" in str(bursts_of_nodelists(monkeypatch, unchecked))
 
 
-def test_client_finds_unchecked_count(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_client_fuzzer_finds_unchecked_count(monkeypatch: pytest.MonkeyPatch) -> None:
     def believing(data: bytes) -> Any:
         return bytes(min(int.from_bytes(data[48:52], sys.byteorder), 1 << 24))
 
     assert "bytes were allocated for" in str(bursts_of_nodelists(monkeypatch, believing))
 
 
-def test_client_finds_memory_leak(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_client_fuzzer_finds_memory_leak(monkeypatch: pytest.MonkeyPatch) -> None:
     kept: list[bytes] = []
     caught = bursts_of_nodelists(monkeypatch, lambda data: kept.append(bytes(200)))
     assert "bytes are still allocated after the burst" in str(caught)
 
 
-def test_client_finds_unchecked_chunk_size(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_client_fuzzer_finds_unchecked_chunk_size(monkeypatch: pytest.MonkeyPatch) -> None:
     bursts = st.builds(RingBurst, st.just(4083), st.just((24,)), st.integers(0, 99))
     monkeypatch.setattr(client, "TARGETS", [replace(client.TARGETS[0], cases=bursts)])
 
@@ -167,7 +167,7 @@ def test_split_handshake_is_reassembled(transport: Any) -> None:
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 @pytest.mark.parametrize("way", ["request", "response", "event"])
-def test_truncated_file_fails_calls(transport: Any, way: str) -> None:
+def test_truncated_ring_file_raises_message_error(transport: Any, way: str) -> None:
     [target] = hostile_server.TARGETS
     cut = Damage(way, RingLie("length", "data", 0))
     with target.session():

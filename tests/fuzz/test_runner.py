@@ -145,7 +145,7 @@ def test_replay_with_legacy_names(tmp_path: Path) -> None:
     assert str(again.saved) == "0 of 0 times"
 
 
-def test_learning_session_survives_failure(tmp_path: Path) -> None:
+def test_learning_run_continues_after_failure(tmp_path: Path) -> None:
     report = fuzz(target(Learning), minutes=1, cases=300, directory=tmp_path)
     assert len(report.failures) > 1
     text = failures.path_of("numbers", report.failures[0], tmp_path).read_text()
@@ -185,7 +185,7 @@ def test_known_failures_saved_in_corpus(tmp_path: Path) -> None:
     assert first_failure("another").endswith("CASE = 1000\n")
 
 
-def test_corosync_loads_known_failures(tmp_path: Path) -> None:
+def test_corosync_session_loads_known_failures(tmp_path: Path) -> None:
     case = (Connect(0, "votequorum"), Send(0, b"", posts=0))
     features = sorted(signature(case))
     (tmp_path / FILE).write_text(json.dumps([features]))
@@ -299,7 +299,7 @@ def check(case: int) -> None:
 """
 
 
-def test_fatal_case_reported_by_next_run(tmp_path: Path) -> None:
+def test_fuzzer_crash_is_reported_by_next_run(tmp_path: Path) -> None:
     own = tmp_path / "deadly.py"
     own.write_text(FATAL_TARGET)
     argv = [sys.executable, "-m", "fuzz", str(own), "--corpus", str(tmp_path)]
@@ -314,7 +314,7 @@ def test_fatal_case_reported_by_next_run(tmp_path: Path) -> None:
     assert int(text.rpartition("CASE = ")[2]) >= 1000
 
 
-def test_case_of_live_process_is_skipped(tmp_path: Path) -> None:
+def test_concurrent_run_is_not_reported_as_crash(tmp_path: Path) -> None:
     directory = tmp_path / "numbers"
     directory.mkdir()
     with subprocess.Popen([sys.executable, "-c", "input()"], stdin=subprocess.PIPE) as other:
@@ -502,6 +502,6 @@ def test_custom_target_requires_check(tmp_path: Path) -> None:
     assert "does not define check" in result.stderr
 
 
-def test_report_rate() -> None:
+def test_report_computes_cases_per_second() -> None:
     assert Report("numbers", cases=10, seconds=4.0).rate == 2.5
     assert Report("numbers").rate == 0.0

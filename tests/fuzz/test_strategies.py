@@ -77,7 +77,7 @@ def test_valid_frame_round_trip(frame: Frame) -> None:
 
 @given(almost_valid())
 @many
-def test_almost_valid_has_one_mutation(case: AlmostValid) -> None:
+def test_almost_valid_frame_has_one_mutation(case: AlmostValid) -> None:
     true, false = case.frame.data, case.data
     if case.lie is Lie.LENGTH:
         assert len(false) == case.value != len(true)
@@ -140,7 +140,7 @@ def test_shrinks_to_minimal_message() -> None:
     assert case.field == "node_list_entries"
 
 
-def test_arbitrary_shrinks_to_empty() -> None:
+def test_arbitrary_bytes_shrink_to_empty() -> None:
     assert shrunk(arbitrary(), lambda data: True) == b""
 
 
@@ -249,7 +249,7 @@ def test_attacks_omit_shutdown_requests(steps: tuple[Step, ...]) -> None:
 
 @given(attacks(damage=False))
 @some
-def test_damage_false_attack_obeys_libqb(steps: tuple[Step, ...]) -> None:
+def test_attack_without_damage_acts_like_libqb(steps: tuple[Step, ...]) -> None:
     """Without damage, an attack does only what a libqb client can do."""
     sizes = {}
     for step in steps:
@@ -266,7 +266,7 @@ def test_damage_false_attack_obeys_libqb(steps: tuple[Step, ...]) -> None:
 
 @given(server_scripts(damage=False))
 @many
-def test_damage_false_script_spares_transport(script: ServerScript) -> None:
+def test_script_without_damage_keeps_framing(script: ServerScript) -> None:
     assert (script.paths, script.cut) == (ServerScript().paths, None)
     for action in script.actions:
         if isinstance(action, Act):
@@ -284,7 +284,7 @@ def test_shutdown_excluded_only_for_cfg() -> None:
     assert without_excluded((Connect(0, "cmap"), kill)) == (Connect(0, "cmap"), kill)
 
 
-def test_known_bug_drops_triggering_step() -> None:
+def test_step_triggering_known_bug_is_dropped() -> None:
     """The step that completes a known combination of features is removed."""
     steps: tuple[Step, ...] = (
         Connect(0, "votequorum"),
@@ -299,7 +299,7 @@ def test_known_bug_drops_triggering_step() -> None:
     assert known.unknown_part(steps) == (steps[0], steps[1], steps[4])
 
 
-def test_foreign_request_described_by_id() -> None:
+def test_wrong_service_request_is_labeled_by_id() -> None:
     request = Send(0, b"\7\0\0\0", about="cmap track_add request")
     assert features([Connect(0, "cfg"), request])[1] == {"cfg request 7"}
     assert features([Connect(0, "cmap"), request])[1] == {"cmap track_add request"}
@@ -369,7 +369,7 @@ def test_pretty_compresses_repeated_bytes() -> None:
     assert pretty(Send(0, b"ab" + bytes(8000) + b"c")) == "Send(0, b'ab' + b'\\x00' * 8000 + b'c')"
 
 
-def test_act_repr_round_trip() -> None:
+def test_act_enum_repr_round_trip() -> None:
     assert eval(repr(Act.LATE), vars(cases)) is Act.LATE
 
 

@@ -188,7 +188,7 @@ def test_attack_checks_probe_result(success_code, error, expected):
         assert re.match(expected, attack(address, steps, patience=30))
 
 
-def test_conversation_keeps_declaration():
+def test_recorded_steps_get_service_declaration():
     recorded = (Connect(0, "shop"), Send(0, STOP.encode(), about="recorded"))
     strategy = attacks(services=[shop], conversations=[recorded], damage=False)
     steps = first(strategy, lambda steps: steps[:2] == recorded)
@@ -203,7 +203,7 @@ def test_redeclared_service_inherits_probe():
         assert attack(address, (Connect(0, mine),), patience=30).startswith("refused: ")
 
 
-def test_printed_case_keeps_declaration():
+def test_printed_case_keeps_service_declaration():
     step = eval(pretty(Connect(0, shop)), vars(cases) | {"shop": shop})
     assert (step.service, step.declaration) == ("shop", shop)
     assert pretty(Connect(0, wire.cmap.MESSAGES)) == "Connect(0, 'cmap')"

@@ -46,24 +46,24 @@ def first(strategy, condition):
 
 
 @both_transports
-def test_healthy_server_is_consistent(client, transport):
+def test_client_succeeds_without_faults(client, transport):
     lines = output(client, transport=transport)
     assert {"name simulated", "quorate 1", "nodes 3", "members 1", "delivered hello"} <= set(lines)
 
 
-def test_changed_string_arrives_whole(client):
+def test_injected_cmap_string_arrives_intact(client):
     """`cmap_get_string` makes two calls that must agree, and relies on the terminator."""
     fault = Fault("cmap", "get response", {"type": 11, "value": b"x" * 65})
     assert "name " + "x" * 64 in output(client, fault)
 
 
 @both_transports
-def test_first_call_meets_a_disconnect(client, transport):
+def test_disconnect_fault_fails_first_call(client, transport):
     fault = Fault("votequorum", "connection response", Act.ANSWER_LAST)
     assert "getinfo failed with 2" in output(client, fault, transport=transport)
 
 
-def test_first_call_disconnect_is_generated():
+def test_scripts_include_early_disconnect():
     scripts = server_scripts("shm", services=["votequorum"], damage=False)
     fault = Fault("votequorum", "connection response", Act.ANSWER_LAST)
     assert first(scripts, lambda script: fault in script.faults)
@@ -74,17 +74,17 @@ def test_disconnect_reaches_dispatch(client):
     assert "votequorum_dispatch failed with 2" in output(client, status)
 
 
-def test_happening_changes_the_cluster(client):
+def test_node_kill_fault_causes_quorum_loss(client):
     fault = Fault("quorum", "getquorate response", Happening("kill", (2, 3)))
     assert "quorate 0" in output(client, fault)
 
 
-def test_emitted_event_repeats_the_context(client):
+def test_injected_event_reaches_client(client):
     emit = Emit("nodelist_notification event", {"node_list": tuple(range(17))})
     assert "nodes 17" in output(client, Fault("votequorum", "connection response", emit))
 
 
-def test_sent_shows_what_the_client_got(client):
+def test_run_records_modified_responses(client):
     fault = Fault("quorum", "getquorate response", {"error": 6}, times=None)
     run = check_client(client, ServerScript(healthy=True, faults=(fault,)))
     responses = [frame.fields for frame in run.sent if frame.message == "getquorate response"]
@@ -92,7 +92,7 @@ def test_sent_shows_what_the_client_got(client):
     assert (run.returncode, run.stderr) == (0, "done\n")
 
 
-def test_recording_limits_the_faults(client):
+def test_faults_target_only_recorded_messages(client):
     healthy = check_client(client, ServerScript(healthy=True))
     sent = [frame for frame in healthy.sent if frame.service == "cmap"]
     received = {frame.message for frame in sent} | {"connection response"}
@@ -134,7 +134,7 @@ async def list_twice(*faults):
             return await connection.request_all([LIST.encode(id=7, key="k"), LIST.encode(id=8, key="l")])
 
 
-async def test_declared_responses_are_plausible():
+async def test_custom_service_responses_are_well_formed():
     responses = await list_twice(Fault("store", "list response", {"items": [5] * 200}, skip=1))
     assert [tuple(LISTED.decode(data)) for data in responses] == [
         (7, 0, "k", 1, [1]),

@@ -30,7 +30,7 @@ def test_leak_check_is_opt_in(c_server, tmp_path):
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-def test_request_reuses_a_handle(transport):
+def test_request_reuses_handle_from_response(transport):
     start = Send(0, cmap.ITER_INIT.encode(prefix=""))
     advance = Send(0, cmap.ITER_NEXT.encode(iter_handle=99), reuse=("iter_handle",))
     with running_server(ServerScript(transport, healthy=True)) as server:
@@ -86,7 +86,7 @@ check()
 """
 
 
-def test_interrupt_prints_the_best_case():
+def test_interrupt_prints_smallest_failing_case():
     done = subprocess.run([sys.executable, "-c", INTERRUPTED], capture_output=True, text=True, check=False)
     *_, heading, case = done.stderr.splitlines()
     assert "smallest failing case so far" in heading

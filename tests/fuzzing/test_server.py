@@ -21,7 +21,7 @@ def test_script_restarts_per_client(transport: TransportName) -> None:
         assert [answers(address, [GETQUORATE, GETQUORATE]) for _ in range(2)] == [[True, False]] * 2
 
 
-def test_custom_address_closed_on_exit(tmp_path: Path) -> None:
+def test_custom_address_is_served_until_exit(tmp_path: Path) -> None:
     with hostile_server(ServerScript(), f"{tmp_path}/{{service}}") as address:
         assert answers(address, [GETQUORATE]) == [False]
         assert answers(address, [Call(0, "votequorum", "setvotes", {"nodeid": 1, "votes": 1})]) == [None]

@@ -55,7 +55,7 @@ def test_libvotequorum_callbacks(shm_daemon: Daemon) -> None:
         assert votequorum.take() == [("nodelist", 7, ring, (1,)), ("quorum", 7, 1, ((1, 1),))]
 
 
-def test_libcmap_items_and_get(shm_daemon: Daemon) -> None:
+def test_libcmap_lists_and_reads_keys(shm_daemon: Daemon) -> None:
     with CMap() as cmap:
         error, found = cmap.items("nodelist.node.0.")
         assert error == CS_OK
@@ -195,7 +195,7 @@ def test_fatal_signal_is_reported(start_daemon: StartDaemon) -> None:
 
 
 @pytest.mark.real_root
-def test_foreign_leftovers_are_ignored() -> None:
+def test_other_users_stale_shm_files_are_ignored() -> None:
     """A new daemon can get the pid of another user's dead daemon, whose files it cannot remove."""
     script = f"""
 import os, sys

@@ -159,7 +159,7 @@ def test_external_cancel_is_not_swallowed(backend_name: str) -> None:
 
 
 @pytest.mark.parametrize("backend_name", ["asyncio", "uvloop"])
-def test_external_cancel_with_timeout(backend_name: str) -> None:
+def test_timeout_does_not_swallow_external_cancel(backend_name: str) -> None:
     """A cancellation is not swallowed by a timeout that expires in the same loop iteration."""
 
     async def wait() -> None:
@@ -175,7 +175,7 @@ def test_external_cancel_with_timeout(backend_name: str) -> None:
 
 
 @all_backends(uvloop=True)
-async def test_timeout_beyond_kernel_maximum(server_thread: ServerThread) -> None:
+async def test_timeout_may_exceed_kernel_maximum(server_thread: ServerThread) -> None:
     async with await connect("held", address=server_thread.address) as connection:
         server_thread.soon(lambda: server_thread.service.clients[0].notify(bytes(24)))
         with move_on_after(100 * 86400):
@@ -263,7 +263,7 @@ async def test_wait_for_any_cancel_cleans_up(
 
 
 @all_backends(without={"blocking": TASKS}, uvloop=True)
-async def test_repeated_cancel_stays_in_task_group() -> None:
+async def test_second_group_cancel_spares_parent_task() -> None:
     async def cancel_again() -> None:
         try:
             await sleep(FOREVER)
@@ -306,7 +306,7 @@ def run_without_loop(coroutine: Coroutine[Any, Any, Any]) -> None:
         coroutine.close()
 
 
-def test_no_loop_error_names_backends() -> None:
+def test_error_without_event_loop_lists_backends() -> None:
     with pytest.raises(RuntimeError, match=r"trio\.run.. or asyncio\.run.*votequorum_ipc\.blocking"):
         run_without_loop(Votequorum.initialize(address="@nobody"))
 
@@ -413,7 +413,7 @@ def test_run_blocking_rejects_loop_awaitable() -> None:
         blocking_backend.run_blocking(wrong())
 
 
-def test_blocking_deadline_between_requests(server_thread: ServerThread) -> None:
+def test_deadline_stops_blocking_request_loop(server_thread: ServerThread) -> None:
     async def main() -> None:
         async with await connect("held", address=server_thread.address) as connection:
             with move_on_after(0.02) as scope:

@@ -142,7 +142,9 @@ async def test_cancelled_call_keeps_connection_usable(handle: Votequorum, name: 
 
 @pytest.mark.parametrize("name", CALLS)
 @all_backends(without=ASYNCIO_ONLY)
-async def test_cancel_call_to_frozen_daemon(handle: Votequorum, any_daemon: AnyDaemon, name: str) -> None:
+async def test_call_to_frozen_daemon_is_cancellable(
+    handle: Votequorum, any_daemon: AnyDaemon, name: str
+) -> None:
     for pause in range(5):
         with any_daemon.frozen():
             task = asyncio.create_task(cancelled_at(pause, lambda: CALLS[name](handle), woken=False))
@@ -226,7 +228,7 @@ async def held(server_thread: ServerThread, connection: Connection, number: int)
 
 
 @all_backends(without=ASYNCIO_ONLY, uvloop=True)
-async def test_cancelled_io_successor_wakes_next_task(
+async def test_io_handoff_skips_cancelled_task(
     server_thread: ServerThread,
 ) -> None:
     """The task that was woken to take over the I/O is cancelled before it runs."""
@@ -320,7 +322,7 @@ async def test_random_cancels_spare_other_tasks(
 
 
 @all_backends(without=ASYNCIO_ONLY, uvloop=True)
-async def test_request_after_failed_task_group(server_thread: ServerThread) -> None:
+async def test_request_works_after_task_group_fails(server_thread: ServerThread) -> None:
     async def fail() -> None:
         await asyncio.sleep(0)
         raise LookupError

@@ -104,7 +104,9 @@ async def test_cancelled_call_keeps_connection_usable(handle: Votequorum, name: 
 
 
 @pytest.mark.parametrize("name", CALLS)
-async def test_cancel_call_to_frozen_daemon(handle: Votequorum, any_daemon: AnyDaemon, name: str) -> None:
+async def test_call_to_frozen_daemon_is_cancellable(
+    handle: Votequorum, any_daemon: AnyDaemon, name: str
+) -> None:
     """The nursery cancels a call that blocks before it reaches the checkpoint."""
     effective = []
 
@@ -227,7 +229,7 @@ async def test_random_cancels_spare_other_tasks(any_shm_daemon: AnyDaemon) -> No
 
 
 @pytest.mark.parametrize("client", [Votequorum, Cfg, Cpg])
-async def test_cancelled_close_releases_all(any_daemon, client):
+async def test_cancelled_close_leaks_nothing(any_daemon, client):
     for pause in range(MAX_CHECKPOINTS):
         with assert_no_leaks():
             handle = await client.initialize()
@@ -235,7 +237,7 @@ async def test_cancelled_close_releases_all(any_daemon, client):
             assert "closed" in repr(handle)
 
 
-async def test_cancelled_cfg_connect(any_daemon):
+async def test_cancelled_cfg_connect_leaks_nothing(any_daemon):
     """`Cfg.initialize` opens two connections."""
 
     async def connect():
@@ -246,7 +248,7 @@ async def test_cancelled_cfg_connect(any_daemon):
             await cancelled_at(pause, connect)
 
 
-async def test_cancelled_stats_connect(any_shm_daemon):
+async def test_cancelled_stats_connect_leaks_nothing(any_shm_daemon):
     """`Cmap.initialize` makes two calls to select the statistics map."""
 
     async def connect():

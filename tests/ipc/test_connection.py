@@ -149,7 +149,7 @@ async def test_deferred_response_is_not_mismatched(
 
 
 @all_backends()
-async def test_request_after_cancelled_deferred_call(connection: Connection, every_daemon: AnyDaemon) -> None:
+async def test_usable_after_cancelled_deferred_call(connection: Connection, every_daemon: AnyDaemon) -> None:
     register = votequorum.QDEVICE_REGISTER.encode(name="device")
     for is_frozen in [True, False] * 10:
         # A running daemon may or may not respond in time.
@@ -161,7 +161,7 @@ async def test_request_after_cancelled_deferred_call(connection: Connection, eve
 
 
 @all_backends()
-async def test_only_flow_control_1_raises_try_again(connection: Connection, every_daemon: AnyDaemon) -> None:
+async def test_flow_control_refuses_only_at_level_1(connection: Connection, every_daemon: AnyDaemon) -> None:
     set_flow_control(every_daemon, 1)
     with pytest.raises(TryAgain, match="flow control"):
         await connection.request(GETINFO)
@@ -172,7 +172,7 @@ async def test_only_flow_control_1_raises_try_again(connection: Connection, ever
 
 @pytest.mark.parametrize("noise", [1, 3, 4, 128, -1])
 @all_backends()
-async def test_send_ignores_words_beside_counter(socket_daemon: Daemon, noise: int) -> None:
+async def test_send_tolerates_corrupt_control_block(socket_daemon: Daemon, noise: int) -> None:
     # A semaphore operation on the request counter would misread the words next to it. It would treat the flow
     # control level as the number of waiters, and the response counter could make it hang or abort.
     async with await connect("votequorum") as connection:

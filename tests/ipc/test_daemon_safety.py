@@ -61,7 +61,7 @@ async def test_socket_lingers_for_deferred_response(transport):
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 @all_backends()
-async def test_exit_waits_and_rolls_back(transport):
+async def test_exit_rolls_back_pending_request(transport):
     def answer_once_exit_waits():
         eventually(lambda: exchange._unanswered[0].undo)
         clients.append(len(server.service.clients))
@@ -90,7 +90,7 @@ async def test_early_response_is_not_rolled_back():
 
 
 @all_backends()
-async def test_exit_wait_for_response_is_bounded(monkeypatch):
+async def test_wait_for_response_at_exit_is_bounded(monkeypatch):
     monkeypatch.setattr(lingering, "MAX_LINGER", 0.03)
     with threaded_server("shm") as server:
         await close_with_deferred_request(server)

@@ -24,7 +24,7 @@ def refusal(address: bytes) -> type[OSError] | None:
     return None
 
 
-async def test_foreign_datagram_refused_from_bind(
+async def test_socket_refuses_other_senders_once_bound(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The sockets refuse other senders from the moment that they are bound."""
@@ -52,7 +52,7 @@ async def test_foreign_datagram_refused_from_bind(
         monkeypatch.undo()
 
 
-async def test_datagram_over_kernel_limit(monkeypatch):
+async def test_oversized_datagram_raises_too_big(monkeypatch):
     """With a small `net.core.wmem_max`, the kernel would fail the send with EMSGSIZE."""
     setsockopt = socket.socket.setsockopt
 

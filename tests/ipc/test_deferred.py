@@ -165,14 +165,14 @@ def answered_after_a_minute(
 
 
 @pytest.mark.parametrize("backend_name", CLOCKED_RUNNERS)
-def test_deferred_response_after_one_minute(
+def test_response_after_one_minute_is_received(
     server_thread: ServerThread, backend_name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     answered_after_a_minute(server_thread, backend_name, monkeypatch, lambda: True)
 
 
 @pytest.mark.parametrize("backend_name", CLOCKED_RUNNERS)
-def test_deferred_response_with_stale_byte_count(
+def test_response_found_despite_stale_byte_count(
     server_thread: ServerThread, backend_name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The kernel may still count a notification byte that the service has already read."""
@@ -188,7 +188,7 @@ def test_deferred_response_with_stale_byte_count(
 
 
 @pytest.mark.parametrize("backend_name", CLOCKED_RUNNERS)
-def test_request_after_abandoned_deferred_call(
+def test_usable_after_deferred_call_times_out(
     server_thread: ServerThread, backend_name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def main() -> None:
@@ -203,7 +203,7 @@ def test_request_after_abandoned_deferred_call(
 
 
 @pytest.mark.parametrize("backend_name", ["trio", "asyncio"])
-def test_deferred_call_blocks_calls_not_events(
+def test_deferred_call_delays_calls_not_events(
     server_thread: ServerThread, backend_name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     order: list[str] = []

@@ -46,7 +46,7 @@ async def is_refused(limit: contextlib.AbstractContextManager[None]) -> bool:
             return "Too many open files" in str(error)
 
 
-def test_blocking_connect_at_each_fd_limit(
+def test_blocking_connect_handles_each_fd_limit(
     daemon: Daemon,
 ) -> None:
     with blocking.Votequorum.initialize() as handle:
@@ -69,7 +69,7 @@ def refused_without_a_loop(descriptors: int) -> bool:
             return "Too many open files" in str(error)
 
 
-def test_blocking_status_and_watcher_without_fds(daemon: Daemon) -> None:
+def test_status_and_watcher_report_fd_exhaustion(daemon: Daemon) -> None:
     with assert_no_leaks(), blocking.watch_quorum() as watcher:
         assert blocking.cluster_status(timeout=DEADLINE).quorate
         with limit_free_fds(0):
@@ -171,7 +171,7 @@ async def test_all_fds_are_close_on_exec(daemon: Daemon) -> None:
         assert b"socket:" not in child.stdout
 
 
-async def test_watcher_at_each_fd_limit(
+async def test_watcher_handles_each_fd_limit(
     daemon: Daemon,
 ) -> None:
     """Whatever the file descriptor limit, we either report a lost connection or report every change."""

@@ -57,7 +57,7 @@ async def test_daemon_buffers_events_for_idle_handle(
             assert await quiet.next_event() == ExpectedVotesNotification(7, votes)
 
 
-async def test_overflow_delivers_events_then_queue_full(
+async def test_queue_full_raised_after_queued_events(
     many_votes_daemon: Daemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(exchange, "MAX_UNREAD_EVENT_BYTES", 50 * (40 + event_queue._OVERHEAD))

@@ -228,7 +228,7 @@ def test_partial_send_is_resumed() -> None:
     assert [call.response for call in calls] == [b"1", b"2"]
 
 
-def test_flow_control_fails_calls_keeps_posts() -> None:
+def test_only_posted_calls_survive_flow_control() -> None:
     """A posted request has no caller that could retry it."""
     it = subject()
     it.wire.level = 1
@@ -355,7 +355,7 @@ def failing(_: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("undo", [lambda _: None, failing, None])
-def test_no_undo_request_sends_nothing(undo: Undo | None) -> None:
+def test_missing_or_failed_undo_sends_nothing(undo: Undo | None) -> None:
     """The `undo` function may be missing, return None or raise."""
     it = subject()
     answered, under_way = it.call(b"a", undo=undo), it.call(b"b", undo=undo)

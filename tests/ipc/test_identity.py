@@ -176,7 +176,7 @@ REFUSAL = CONNECTION_RESPONSE.encode(
     ids=["default", "server_uids", "address"],
 )
 @pytest.mark.real_root
-async def test_root_reply_on_foreign_listener_rejected(host: Host, arguments: dict[str, Any]) -> None:
+async def test_root_reply_from_untrusted_listener_fails(host: Host, arguments: dict[str, Any]) -> None:
     """For example, another user could start a setuid program with the accepted socket as its stdout."""
     with host.namespace(), trio.socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as listener:
         await listener.bind(abstract("votequorum"))

@@ -17,13 +17,13 @@ from votequorum_ipc.testing import simulated_cluster
 REFUSED = ConnectionRefusedError(errno.ECONNREFUSED, "refused")
 
 
-def test_no_listener():
+def test_no_listener_error_omits_corosync():
     error = diagnosis.unreachable(f"absent-{os.getpid()}", None, "it", REFUSED)
     assert "nothing is listening on it" in str(error)
     assert "corosync" not in str(error)
 
 
-async def test_no_listener_beside_corosync():
+async def test_running_corosync_is_not_blamed():
     async with simulated_cluster(1) as cluster:
         with pytest.raises(Library, match="nothing is listening") as caught:
             async with connect("cib_ro", address=cluster.address(1)):
@@ -31,7 +31,7 @@ async def test_no_listener_beside_corosync():
     assert "corosync" not in str(caught.value)
 
 
-def test_listener_on_other_socket_kind():
+def test_error_points_to_abstract_socket():
     service = f"elsewhere-{os.getpid()}"
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(abstract(service))
@@ -40,17 +40,17 @@ def test_listener_on_other_socket_kind():
     assert f"the server is listening on @{service}" in str(error)
 
 
-def test_misspelled_service():
+def test_misspelled_service_gets_suggestion():
     assert "did you mean 'votequorum'?" in str(diagnosis.unreachable("votequorm", None, "it", REFUSED))
 
 
 @pytest.mark.parametrize("number", [errno.EACCES, errno.EAGAIN, errno.EMFILE])
-def test_refused_handshake(number):
+def test_handshake_refusal_omits_corosync(number):
     assert "corosync" not in str(diagnosis.refusal("cib_ro", "it", number))
 
 
 @pytest.mark.parametrize("is_unmapped", [False, True])
-def test_server_of_another_user(monkeypatch, is_unmapped):
+def test_untrusted_uid_error_suggests_server_uids(monkeypatch, is_unmapped):
     """Pacemaker runs as hacluster, which doesn't make it an impostor."""
     monkeypatch.setattr(identity, "is_unmapped", lambda _: is_unmapped)
     server = Credentials(7, os.geteuid() + 1, 1)

@@ -220,7 +220,7 @@ class ReferenceCycle:
         self.itself = self
 
 
-async def test_gc_frees_handle_in_cycle_with_warning(daemon: Daemon) -> None:
+async def test_gc_of_handle_in_cycle_warns_and_frees(daemon: Daemon) -> None:
     with assert_no_leaks():
         knot = ReferenceCycle(await Votequorum.initialize())
         knot.handle.fileno()  # type: ignore[attr-defined]

@@ -66,7 +66,7 @@ async def test_no_listener_error_names_address(daemon: Daemon) -> None:
 
 
 @all_backends()
-async def test_no_provider_has_quorum_not_votequorum(
+async def test_votequorum_unavailable_without_provider(
     start_daemon: StartDaemon,
 ) -> None:
     daemon = start_daemon(Config(provider=None))

@@ -109,7 +109,7 @@ async def test_request_all_returns_errors_on_disconnect(
         await connection.request_all([numbered(ECHO)])
 
 
-async def test_request_after_cancelled_request_all(daemon: Daemon) -> None:
+async def test_request_works_after_cancelled_batch(daemon: Daemon) -> None:
     async with await connect("votequorum") as connection:
         for _ in range(20):
             with daemon.frozen(), trio.move_on_after(0.001) as scope:
@@ -136,7 +136,7 @@ async def test_one_way_interleaved_with_requests(
     ]
 
 
-async def test_one_way_from_many_tasks(served: tuple[RecordingService, Connection]) -> None:
+async def test_concurrent_one_way_requests_all_arrive(served: tuple[RecordingService, Connection]) -> None:
     service, connection = served
 
     async def send(first: int) -> None:

@@ -186,7 +186,7 @@ def test_call_in_handler_gets_response_or_busy(daemon):
 
 
 @pytest.mark.parametrize(("client", "call"), [(Votequorum, "getinfo"), (Cpg, "local_get")])
-def test_finalize_in_handler_at_any_point(daemon, client, call):
+def test_finalize_in_handler_is_safe_at_any_point(daemon, client, call):
     with assert_no_leaks():
         for place in itertools.count(1, 2):
             handled = []
@@ -231,7 +231,7 @@ def test_no_callback_after_finalize(shm_daemon):
 
 
 @pytest.mark.parametrize("client", [Votequorum, Cpg])
-def test_finalize_in_real_handler_ends_dispatch(daemon, client):
+def test_finalize_on_real_signal_stops_dispatch(daemon, client):
     states = []
     with (
         assert_no_leaks(),
@@ -338,7 +338,7 @@ def test_interrupted_wait_leaks_nothing(shm_daemon):
     assert place > 30
 
 
-def test_fork_at_any_point_of_call(shm_daemon):
+def test_fork_is_safe_at_any_point_of_call(shm_daemon):
     """While another thread is in a call, the child gets `BadHandle`, and the parent gets its result."""
 
     def fork():
@@ -364,7 +364,7 @@ def test_fork_at_any_point_of_call(shm_daemon):
 
 
 @pytest.mark.parametrize("method", ["getinfo", "dispatch", "close"])
-def test_timeout_at_any_point(shm_daemon, blocking_clock, method):
+def test_timeout_is_safe_at_any_point_of_call(shm_daemon, blocking_clock, method):
     """The clock jumps past the deadline at each point in turn."""
 
     def jump():

@@ -105,7 +105,7 @@ async def test_recv_or_epoll_failure_does_not_hang(transport: TransportName) -> 
     assert any(outcome.injected for outcome in outcomes)
 
 
-def test_verdict_flags_leaks_and_other_errors() -> None:
+def test_leak_or_unexpected_error_fails_verdict() -> None:
     case = Case("calls", "openat", "EMFILE", 1)
     good = Outcome(failures=("CsError",), text="", descriptors=0, mappings=0, injected=True)
     assert verdict(case, good) is None

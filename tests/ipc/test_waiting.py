@@ -24,7 +24,7 @@ from votequorum_ipc.types import TransportName
 
 
 @pytest.mark.parametrize("transport", TRANSPORTS)
-async def test_served_io_successor_wakes_next_task(
+async def test_io_handoff_skips_already_answered_task(
     transport: TransportName,
 ) -> None:
     """The task that was woken to take over the I/O gets its response before it runs."""
@@ -61,7 +61,7 @@ async def test_served_io_successor_wakes_next_task(
 
 
 @pytest.mark.parametrize("look", [Connection.queued_events, Connection.has_news])
-async def test_deferred_response_after_consumed_edge(
+async def test_response_found_after_missed_epoll_event(
     look: Callable[[Connection], object],
 ) -> None:
     """The response is still found if another task has consumed the epoll event."""

@@ -142,7 +142,7 @@ async def test_stale_response_shows_unknown(three_nodes: SimulatedClusterProxy) 
 
 
 @in_asyncio
-async def test_unknown_starts_at_last_response(
+async def test_unknown_period_starts_at_last_response(
     three_nodes: SimulatedClusterProxy,
 ) -> None:
     """The period ends with the next response."""

@@ -33,7 +33,7 @@ def assert_matches_snapshot(name: str, driver: AppDriver) -> None:
 
 
 @in_asyncio
-async def test_unknown_before_first_response() -> None:
+async def test_shows_unknown_before_first_response() -> None:
     async with drive_app() as driver:
         assert_matches_snapshot("nothing-known", driver)
 

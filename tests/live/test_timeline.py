@@ -117,7 +117,7 @@ def test_each_quorum_change_has_own_cause() -> None:
         (ExpectedVotesChanged(3), Severity.NOTE),
     ],
 )
-def test_change_severity(change: Change, gravity: Severity) -> None:
+def test_severity_of_each_change(change: Change, gravity: Severity) -> None:
     assert change_notice(change, NAMES).severity is gravity
 
 
@@ -201,7 +201,7 @@ def test_cell_shows_loss_between_polls() -> None:
     ]
 
 
-def test_period_starts_are_monotonic() -> None:
+def test_period_start_times_never_decrease() -> None:
     timeline = Timeline()
     timeline.record_view(view(), NOON + 3)
     timeline.record_silence(NOON)

@@ -12,7 +12,7 @@ from votequorum_ipc._runtime.backend import BLOCKING_RUNS, move_on_after
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_aclose_ends_connecting_call(shm_daemon):
+async def test_aclose_aborts_pending_connect(shm_daemon):
     async def call():
         with pytest.raises(BadHandle):
             await watcher.current()
@@ -26,7 +26,7 @@ async def test_aclose_ends_connecting_call(shm_daemon):
     assert not scope.cancelled_caught
 
 
-def test_close_ends_connecting_thread(shm_daemon):
+def test_close_aborts_connect_in_other_thread(shm_daemon):
     watcher = blocking.watch_quorum(patience=None)
     with assert_no_leaks(), shm_daemon.frozen(), ThreadPoolExecutor(1) as pool:
         call = pool.submit(watcher.current, timeout=DEADLINE)

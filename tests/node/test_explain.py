@@ -112,7 +112,7 @@ def with_flags(status: ClusterStatus, node: int, flags: InfoFlags) -> ClusterSta
     return replace(status, members=members)
 
 
-async def test_each_configuration_warning() -> None:
+async def test_each_misconfiguration_gets_its_warning() -> None:
     async with simulated_cluster(nodes=3) as cluster:
         sound = await cluster_status(cluster.address(1))
     assert not any(configuration_warnings(sound).values())
@@ -156,7 +156,7 @@ async def test_pending_time_is_lower_bound(seconds: float, text: str) -> None:
     assert f"pending for at least {text} " in why_not_quorate(pending)
 
 
-async def test_excluded_node_names_broken_path() -> None:
+async def test_remark_names_unreachable_peer() -> None:
     """Nodes 1 and 2 both reach node 3 but not each other, and node 1 ends up alone."""
     async with simulated_cluster(nodes=3) as cluster:
         cluster.partition({1}, {2, 3})

@@ -108,7 +108,7 @@ async def test_first_query_reports_no_changes(
     assert (status.info.node_expected_votes, changes) == (6, [])
 
 
-async def test_joined_and_left_with_votequorum_only(
+async def test_joins_and_leaves_need_no_quorum_service(
     cluster3: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Without the quorum service, both lists are derived from the previous members."""
@@ -227,7 +227,7 @@ async def test_new_ring_ignores_stale_token_age(
             assert (await follower.read(0.1)).being_decided == is_too_old
 
 
-async def test_no_provider_query_retried_on_membership(
+async def test_no_provider_query_retried_if_node_leaves(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """A response is discarded if the membership changes before the query completes."""
@@ -318,7 +318,7 @@ async def test_conflicting_responses_raise_try_again(monkeypatch: pytest.MonkeyP
 
 
 @pytest.mark.usefixtures("no_pauses")
-async def test_quorate_with_too_few_votes_needs_flag(
+async def test_unexplained_quorum_raises_try_again(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """This happens after a device withdraws its vote, until corosync updates the quorum state."""

@@ -4,7 +4,7 @@ from votequorum_ipc import InfoFlags, explain, nodelist, overview
 from votequorum_ipc.testing import simulated_cluster
 
 
-async def test_read_moment_and_node_labels():
+async def test_old_overview_and_explain_names_work():
     async with simulated_cluster(3) as cluster:
         moment = await overview.read_moment(cluster.address(1), link_seconds=60, server_uids=None)
     assert isinstance(moment, overview.Moment)

@@ -19,7 +19,7 @@ def liveness():
     return liveness
 
 
-def test_next_query_after_result(liveness):
+def test_result_schedules_next_query(liveness):
     assert (liveness.next_query, liveness.is_querying) == (1, False)
 
 
@@ -35,7 +35,7 @@ def test_hang_gets_one_grace_period(liveness):
     assert delays == pytest.approx([GRACE_PERIOD, 0, 0])
 
 
-def test_overdue_query_is_completed(liveness):
+def test_cancelled_overdue_query_gets_more_time(liveness):
     """Otherwise, a caller with a timeout of 0 would never get the UNKNOWN view."""
     liveness.on_query(1)
     assert liveness.on_cancel(2.5, is_silent=True) > 0
@@ -47,7 +47,7 @@ def test_no_grace_after_timeout(liveness):
     assert liveness.on_cancel(2.6, is_silent=True) == 0
 
 
-def test_idle_time_is_not_hang(liveness):
+def test_idle_time_does_not_count_as_hang(liveness):
     liveness.on_query(1)
     liveness.on_progress(100)
     assert liveness.on_query(100) == 101.5
@@ -67,7 +67,7 @@ def test_handshake_is_retried():
     assert delays == pytest.approx([GRACE_PERIOD, 0, 0.2])
 
 
-def test_pending_decision_is_reported_late(liveness):
+def test_pending_decision_is_reported_after_delay(liveness):
     reported = []
     for now in (1, 1.9, 2, 3):
         liveness.on_query(now)
@@ -85,7 +85,7 @@ def test_busy_daemon_times_out(liveness):
     assert [liveness.on_busy(now, 0.1) for now in (1, 2.4, 2.5)] == [False, False, True]
 
 
-def test_busy_after_long_decision(liveness):
+def test_long_decision_does_not_use_busy_timeout(liveness):
     """The time spent waiting for a decision doesn't count against the first inconsistent response."""
     liveness.on_pending(1)
     assert not liveness.on_busy(30, 0.1)
@@ -95,7 +95,7 @@ def test_busy_after_long_decision(liveness):
     ("timed_out", "now", "suspended", "absent"),
     [(True, 2.9, 0, False), (True, 3.1, 0, True), (False, 100, 0, False), (False, 1, 3.1, True)],
 )
-def test_absence(liveness, timed_out, now, suspended, absent):
+def test_long_hang_or_suspend_counts_as_absence(liveness, timed_out, now, suspended, absent):
     if timed_out:
         liveness.on_timeout(2.5)
     assert liveness.on_response(now, suspended) == absent
@@ -107,7 +107,7 @@ def test_result_ages_during_suspend(liveness):
     assert not liveness.is_recent(0, suspended=3)
 
 
-def test_short_totem_timeouts(liveness):
+def test_timeouts_scale_down_with_totem_timeouts(liveness):
     liveness.failover = FailoverTimes(token=0.5, consensus=0.7, device=0, decision=0)
     assert (liveness.timeout, liveness.decision_timeout, liveness.poll_interval) == pytest.approx(
         (0.6, 0.4, 0.3)

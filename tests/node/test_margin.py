@@ -138,7 +138,7 @@ def test_margin_covers_device_loss() -> None:
     assert two.without((2,)).told(1).device is False
 
 
-def test_device_voting_for_one_node() -> None:
+def test_node_with_device_vote_is_in_fatal_set() -> None:
     """The node that has the device's vote is part of the fatal set."""
     config = ClusterConfig.of(4, device=DeviceConfig(votes=1))
     running = Running(started(config), frozenset({1})).polled()

@@ -36,7 +36,7 @@ async def test_tie_breaker_node_loss_is_fatal(
     assert (status.margin.nodes, status.margin.alone) == (0, alone)
 
 
-async def test_view_updates_margin() -> None:
+async def test_margin_shrinks_after_node_loss() -> None:
     async with (
         simulated_cluster(nodes=3) as cluster,
         watch_quorum(cluster.address(), patience=DEADLINE) as watcher,

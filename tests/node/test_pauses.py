@@ -52,7 +52,7 @@ def test_only_long_recent_pauses_count(misses, suspect):
     assert detector_after(*misses).is_suspect(0) == suspect
 
 
-def test_miss_counts_once():
+def test_repeated_scheduling_miss_counts_once():
     """A timestamp in the future, after the clock was set back, must not keep the ring suspect."""
     detector = detector_after(miss(age=-3600, delay=60))
     assert detector.is_suspect(6.9)
@@ -66,7 +66,7 @@ def test_clock_jump_hides_no_pause():
     assert detector.is_suspect(1)
 
 
-def test_token_restores_trust():
+def test_fresh_token_clears_ring_suspicion():
     detector = detector_after(miss(age=1, delay=60))
     detector.on_ring(RING, 10, 0)
     detector.on_ring(RING, 11, 0.5)
@@ -74,14 +74,14 @@ def test_token_restores_trust():
     assert not detector.is_suspect(0.6)
 
 
-def test_queued_token_is_no_proof():
+def test_queued_token_leaves_ring_suspect():
     detector = detector_after(miss(age=0, delay=60))
     for now, token_count in [(0, 10), (0.01, 12), (0.1, 14), (5, 14)]:
         detector.on_ring(RING, token_count, now)
     assert detector.is_suspect(60)
 
 
-def test_new_ring_restores_trust():
+def test_new_ring_is_not_suspect():
     detector = detector_after(miss(age=0, delay=60))
     detector.on_ring(RING, None, 0)
     detector.on_ring(RingId(1, 8), None, 0)
@@ -106,7 +106,7 @@ def pause(cluster, seconds, *, isolate):
     cluster.resume(1)
 
 
-async def test_idle_watcher_after_pause(autojump_clock, cluster):
+async def test_idle_watcher_is_undecided_after_pause(autojump_clock, cluster):
     async with watch_quorum(cluster.address(1)) as watcher:
         assert (await watcher.current()).quorate
         pause(cluster, 20, isolate=True)
@@ -114,7 +114,7 @@ async def test_idle_watcher_after_pause(autojump_clock, cluster):
 
 
 @pytest.mark.parametrize("patience", [1.5, 60, None])
-async def test_new_watcher_after_pause(autojump_clock, cluster, patience):
+async def test_new_watcher_not_quorate_after_pause(autojump_clock, cluster, patience):
     pause(cluster, 20, isolate=True)
     async with watch_quorum(cluster.address(1), patience=patience) as watcher, trio.open_nursery() as nursery:
         nursery.start_soon(cluster.keep_time)
@@ -122,7 +122,7 @@ async def test_new_watcher_after_pause(autojump_clock, cluster, patience):
         nursery.cancel_scope.cancel()
 
 
-async def test_query_spanning_pause(autojump_clock, cluster):
+async def test_query_spanning_pause_is_not_quorate(autojump_clock, cluster):
     async def resume_later():
         await trio.sleep(20)
         cluster.advance(20)
@@ -138,7 +138,7 @@ async def test_query_spanning_pause(autojump_clock, cluster):
         nursery.cancel_scope.cancel()
 
 
-async def test_iterator_is_told_of_pause(autojump_clock, cluster):
+async def test_iterator_reports_pause_promptly(autojump_clock, cluster):
     """The iterating task holds a QUORATE view, so `patience` must not delay the next one."""
     async with watch_quorum(cluster.address(1), patience=60) as watcher:
         assert (await anext(watcher)).quorate
@@ -147,7 +147,7 @@ async def test_iterator_is_told_of_pause(autojump_clock, cluster):
             assert isinstance((await anext(watcher)).error, BeingDecided)
 
 
-async def test_cluster_status_after_pause(autojump_clock, cluster):
+async def test_cluster_status_not_quorate_after_pause(autojump_clock, cluster):
     pause(cluster, 20, isolate=True)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(cluster.keep_time)
@@ -155,7 +155,7 @@ async def test_cluster_status_after_pause(autojump_clock, cluster):
         nursery.cancel_scope.cancel()
 
 
-async def test_commands_after_pause(autojump_clock, cluster):
+async def test_status_and_exporter_undecided_on_resume(autojump_clock, cluster):
     """`status` and `health` use `read_once`, and the exporter uses an `Observer`."""
     pause(cluster, 20, isolate=True)
     assert (await read_once(cluster.address(1), decided_within=1)).reported.being_decided
@@ -163,7 +163,7 @@ async def test_commands_after_pause(autojump_clock, cluster):
         assert (await observer.read()).status is None
 
 
-async def test_run_after_pause(autojump_clock, cluster):
+async def test_quorum_permit_is_withheld_after_pause(autojump_clock, cluster):
     pause(cluster, 20, isolate=True)
     async with contextlib.aclosing(QuorumPermit(cluster.address(1))) as permit:
         assert (await permit.next_permission()).deadline is None
@@ -178,7 +178,7 @@ async def test_no_false_alarm_after_pause(autojump_clock, cluster, seconds):
     assert (await cluster_status(cluster.address(1))).quorate
 
 
-async def test_token_age_lags_after_pause(autojump_clock, cluster):
+async def test_stale_token_age_after_pause_is_ignored(autojump_clock, cluster):
     """corosync computes the age when it resumes, and keeps reporting that value for 1.5 s."""
     pause(cluster, 20, isolate=False)
     cluster.set_statistic(1, "stats.srp.time_since_token_last_received", 20_000)
@@ -186,7 +186,7 @@ async def test_token_age_lags_after_pause(autojump_clock, cluster):
         assert (await watcher.current()).quorate
 
 
-async def test_change_during_statistics(autojump_clock, monkeypatch):
+async def test_partition_during_stats_read_is_detected(autojump_clock, monkeypatch):
     """The statistics are read after the status, which may be outdated by then."""
     is_intact = RingCheck.is_intact
 
@@ -208,13 +208,13 @@ async def read_misses(address=None):
 
 
 @pytest.mark.parametrize(("seconds", "count"), [(2.5, 0), (3, 2)])
-async def test_simulated_miss_threshold(autojump_clock, cluster, seconds, count):
+async def test_simulator_records_only_long_pauses(autojump_clock, cluster, seconds, count):
     """The token timeout of three nodes is 3.65 s, and corosync's threshold is 80% of that."""
     pause(cluster, seconds, isolate=False)
     assert len(await read_misses(cluster.address(1))) == count
 
 
-async def test_simulated_miss_matches_corosync(start_daemon):
+async def test_simulated_pause_stats_match_corosync(start_daemon):
     daemon = start_daemon(Config(totem={"token": 500}))
     with daemon.namespace():
         with daemon.frozen():
@@ -231,7 +231,7 @@ async def test_simulated_miss_matches_corosync(start_daemon):
         assert values["stats.schedmiss.0.timestamp"] >= int(resumed_at * 1000)
 
 
-async def test_real_pause_with_idle_and_new_clients(start_cluster):
+async def test_no_client_is_quorate_after_real_pause(start_cluster):
     """The node is paused before it is isolated, so a token is usually waiting when it resumes."""
     cluster = start_cluster(Config(nodes=(Node(1), Node(2), Node(3))))
 

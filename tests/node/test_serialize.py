@@ -64,7 +64,7 @@ def through_json(value):
         ),
     ],
 )
-def test_values_and_events(value, expected):
+def test_values_and_events_convert_to_json(value, expected):
     assert through_json(value) == expected
 
 
@@ -74,7 +74,7 @@ def test_other_objects_are_rejected(value):
         as_dict(value)
 
 
-def test_results_are_named_and_match_cli_json():
+def test_results_use_field_names_and_match_cli():
     with simulated_cluster_in_thread(3) as cluster:
         address = cluster.address(1)
         with blocking.Votequorum.initialize(address=address) as votequorum:

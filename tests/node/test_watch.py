@@ -144,7 +144,7 @@ async def test_unknown_during_daemon_restart(
                 assert (changed.changes[0], changed.state) == (ExpectedVotesChanged(6), QUORATE)
 
 
-async def test_queued_changes_precede_lost(
+async def test_queued_changes_precede_connection_loss(
     start_daemon: StartDaemon,
 ) -> None:
     daemon = start_daemon(Config(nodes=FIVE_VOTES))
@@ -240,7 +240,7 @@ async def test_hung_daemon_is_unknown_until_resumed(
             assert ExpectedVotesChanged(6) in view.changes
 
 
-async def test_isolated_during_pause_is_not_quorate(
+async def test_isolated_node_not_quorate_after_resume(
     start_cluster: StartCluster,
 ) -> None:
     cluster = start_cluster(Config(nodes=(Node(1), Node(2), Node(3))))
@@ -525,7 +525,7 @@ async def test_request_count_for_new_expected_votes(monkeypatch: pytest.MonkeyPa
     assert requests == 16 + 6
 
 
-async def test_late_view_has_all_changes() -> None:
+async def test_slow_consumer_receives_all_changes() -> None:
     async with (
         simulated_cluster(3) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
@@ -598,7 +598,7 @@ async def test_node_votes_reported_only_on_first_join() -> None:
     ]
 
 
-async def test_current_returns_without_changes() -> None:
+async def test_current_does_not_wait_for_change() -> None:
     async with (
         simulated_cluster(3) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
@@ -682,7 +682,7 @@ async def test_backlog_overflow_reconnects(
         assert (view.state, type(lost.error), found) == (QUORATE, QueueFull, Connected())
 
 
-async def test_change_limit_counts_dropped_changes(
+async def test_excess_changes_are_dropped_and_counted(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(watch, "CHANGE_LIMIT", 5)
@@ -775,7 +775,7 @@ async def test_busy_daemon_is_retried(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("handle", ["_quorum", "_votequorum", "_cmap"])
-async def test_one_lost_connection_reconnects(handle: str) -> None:
+async def test_losing_one_connection_causes_reconnect(handle: str) -> None:
     """A single view reports both `Lost` and `Connected`."""
     async with (
         simulated_cluster(3) as cluster,

@@ -139,7 +139,7 @@ async def test_slow_daemon_is_not_unknown(autojump_clock, cluster, watcher, monk
     assert (view.quorate, len(view.members)) == (True, 2)
 
 
-async def test_one_cancel_keeps_views_fresh(autojump_clock, cluster, watcher):
+async def test_view_is_fresh_after_cancelled_wait(autojump_clock, cluster, watcher):
     cluster.partition({1}, {2, 3})
     with trio.move_on_after(0):
         await anext(watcher)
@@ -188,7 +188,7 @@ async def test_hang_found_by_another_task(autojump_clock, cluster, watcher, time
 
 
 @pytest.mark.parametrize("idle", [1.45, 60])
-async def test_cancelled_handshake_is_no_hang(autojump_clock, cluster, monkeypatch, idle):
+async def test_cancelled_handshake_not_reported_as_hang(autojump_clock, cluster, monkeypatch, idle):
     """corosync can't respond to a handshake that we have closed, so the next one gets the whole timeout."""
     initialize = Follower._initialize_quorum
 
@@ -221,7 +221,7 @@ async def test_poller_sees_hang_after_handshake(autojump_clock, cluster, monkeyp
         assert isinstance((await Poller(watcher, 0).next_view(within=10)).error, Timeout)
 
 
-async def test_unannounced_sync_is_no_hang(autojump_clock, watcher, monkeypatch):
+async def test_unannounced_sync_not_reported_as_hang(autojump_clock, watcher, monkeypatch):
     """If some nodes can't reach each other, only votequorum responds, and no notification says why."""
     monkeypatch.setattr(QuorumService, "is_paused_for", lambda self, client: True)
     for _ in range(3):
@@ -243,7 +243,7 @@ async def hang(*args):
     await trio.sleep(math.inf)
 
 
-async def test_close_while_half_connected(shm_daemon):
+async def test_close_during_connect_leaks_nothing(shm_daemon):
     async def cancel(_):
         scope.cancel()
         await trio.lowlevel.checkpoint()
@@ -286,7 +286,7 @@ def test_status_timeout_message(threaded_cluster):
     assert "handle" not in str(caught.value)
 
 
-def test_wait_for_current_repeats_no_change(threaded_cluster):
+def test_current_in_wait_for_reports_changes_once(threaded_cluster):
     """On Python 3.11, `wait_for` runs the call in a temporary task."""
 
     async def main():
@@ -314,12 +314,12 @@ async def test_mocks_are_awaitable(name):
     assert await method() == "view"
 
 
-def test_plain_with_is_explained():
+def test_plain_with_suggests_async_with():
     with pytest.raises(TypeError, match="use `async with`"), watch_quorum():
         pass
 
 
-async def test_view_quorate_and_reason(autojump_clock, cluster, watcher):
+async def test_quorate_and_reason_match_view_state(autojump_clock, cluster, watcher):
     view = await watcher.current()
     assert (view.quorate, view.reason) == (True, None)
     cluster.partition({1}, {2, 3})

@@ -110,7 +110,7 @@ async def test_concurrent_callers_share_query(cluster, monkeypatch):
 
 
 @with_tasks
-async def test_cancelled_query_owner_spares_others(cluster, monkeypatch):
+async def test_shared_query_survives_cancelled_caller(cluster, monkeypatch):
     cancelled, views = [], []
     async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
         queries = HeldQueries(monkeypatch)
@@ -189,7 +189,7 @@ async def test_iterator_backlog_is_bounded(cluster, monkeypatch):
     assert (list(view.changes), view.dropped) == (changes[-4:], len(changes) - 4)
 
 
-def test_wait_for_anext_repeats_no_change(cluster):
+def test_anext_in_wait_for_reports_changes_once(cluster):
     async def main():
         async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
             views = [await asyncio.wait_for(anext(watcher), DEADLINE)]
@@ -259,7 +259,7 @@ def test_threads_see_fresh_state_and_all_changes(start_daemon, no_polling):
         assert views[-1].expected_votes == values[-1]
 
 
-def test_timeout_and_close_with_blocked_thread(shm_daemon):
+def test_hung_query_allows_timeout_and_close(shm_daemon):
     """A timeout covers waiting for another thread's query, and `close` wakes that thread."""
     with (
         assert_no_leaks(),

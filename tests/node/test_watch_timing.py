@@ -114,7 +114,7 @@ async def test_hang_detected_within_default_timeout(
         assert trio.current_time() - since == pytest.approx(2.5)
 
 
-async def test_resumed_daemon_waits_out_token_timeout(
+async def test_quorum_after_hang_awaits_token_timeout(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """After a hang, quorum counts only once the other nodes would have noticed the absence."""

@@ -134,7 +134,9 @@ async def test_cancel_waits_for_exit(tmp_path: Path) -> None:
     assert not alive(int((tmp_path / "pid").read_text()))
 
 
-async def test_stale_success_is_rechecked(mock_clock: trio.testing.MockClock, tmp_path: Path) -> None:
+async def test_command_is_rerun_after_blocked_loop(
+    mock_clock: trio.testing.MockClock, tmp_path: Path
+) -> None:
     """A success that is noticed only after the event loop was blocked may be out of date."""
 
     async def block_until_the_command_has_exited() -> None:
@@ -268,7 +270,9 @@ class FakeCommand(Command):
         (2, ["true", "false", "false"], False),
     ],
 )
-async def test_required_success_count(require: int | None, texts: list[str], answer: bool) -> None:
+async def test_vote_needs_required_number_of_successes(
+    require: int | None, texts: list[str], answer: bool
+) -> None:
     commands = Commands([FakeCommand(text, timeout=30) for text in texts], require)
     assert await commands(view()) is answer
     assert sorted(outcome.command for outcome in commands.outcomes) == sorted(texts)
@@ -276,7 +280,7 @@ async def test_required_success_count(require: int | None, texts: list[str], ans
 
 
 @pytest.mark.parametrize("require", [0, 3])
-def test_require_out_of_range(require: int) -> None:
+def test_out_of_range_require_option_is_rejected(require: int) -> None:
     with pytest.raises(ValueError, match="require must be between 1 and"):
         Commands([Command("true", timeout=1)] * 2, require)
 

@@ -156,7 +156,7 @@ async def test_http_unreachable_or_invalid_url() -> None:
         Endpoint("file:///etc/passwd")
 
 
-async def test_lease_covers_holder_partition(leases: LeaseFactory) -> None:
+async def test_only_lease_holders_partition_gets_vote(leases: LeaseFactory) -> None:
     first, second, third = (leases() for _ in range(3))
     assert await first(view(1, 1, 2))
     assert await second(view(2, 1, 2))
@@ -184,7 +184,7 @@ async def test_lease_taken_from_silent_holder(leases: LeaseFactory, lease_time) 
     assert not await second(view(2))
 
 
-async def test_lease_waits_for_old_votes(leases: LeaseFactory, lease_time) -> None:
+async def test_new_holder_waits_for_old_votes_to_expire(leases: LeaseFactory, lease_time) -> None:
     """A new holder must not vote until the previous holder's votes have expired."""
     first, second = leases(), leases(silence=0.0)
     assert await first(view(1))
@@ -223,7 +223,7 @@ async def test_slow_store_raises_timeout(lease_time) -> None:
         await Lease(Slow())(view(1))
 
 
-async def test_directory_keeps_two_records(tmp_path: Path) -> None:
+async def test_lease_directory_keeps_last_two_records(tmp_path: Path) -> None:
     lease = Lease(tmp_path)
     for _ in range(5):
         assert await lease(view(1))
@@ -308,7 +308,7 @@ async def next_votes(ballots: dict[int, list[Ballot]], after: set[RingId | None]
     ],
     indirect=["decisions"],
 )
-async def test_two_node_split_survivors(decisions: VoteFactory, survivors: list[int]) -> None:
+async def test_which_nodes_stay_quorate_after_split(decisions: VoteFactory, survivors: list[int]) -> None:
     """Only the lease examples prevent split brain."""
     async with (
         simulated_cluster(nodes=2, device=DeviceConfig(votes=1)) as cluster,

@@ -47,7 +47,7 @@ def test_file_format_is_stable(tmp_path: Path) -> None:
         assert read_record(tmp_path, "device", None) == replace(BALLOT, pid=7)
 
 
-def test_killed_device_record_is_ignored(tmp_path: Path) -> None:
+def test_record_of_dead_process_is_ignored(tmp_path: Path) -> None:
     pid = os.fork()
     if pid == 0:
         with open_recorder(tmp_path, "device", None) as record_ballot:

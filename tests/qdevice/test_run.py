@@ -124,7 +124,9 @@ async def running(nursery: trio.Nursery) -> DeviceRunner:
 # --- callback results ---
 
 
-async def test_view_fields(autojump_clock, pair: SimulatedCluster, running: DeviceRunner) -> None:
+async def test_callback_view_describes_cluster(
+    autojump_clock, pair: SimulatedCluster, running: DeviceRunner
+) -> None:
     views: list[View] = []
     time_left: list[float] = []
 
@@ -145,7 +147,7 @@ async def test_view_fields(autojump_clock, pair: SimulatedCluster, running: Devi
         assert (view.quorate, view.expected_votes, view.total_votes) == (True, 3, total)
 
 
-async def test_callback_skips_interval_on_new_ring(autojump_clock) -> None:
+async def test_new_ring_runs_callback_immediately(autojump_clock) -> None:
     """The callback runs immediately at startup and after each membership change."""
     hour = 3600
     device = DeviceConfig(votes=1, timeout=3 * hour * 1000)
@@ -162,7 +164,7 @@ async def test_callback_skips_interval_on_new_ring(autojump_clock) -> None:
         nursery.cancel_scope.cancel()
 
 
-async def test_true_casts_and_false_withdraws(
+async def test_callback_result_casts_or_withdraws_vote(
     autojump_clock, pair: SimulatedCluster, running: DeviceRunner
 ) -> None:
     answers = [True]
@@ -410,7 +412,7 @@ async def test_cancel_at_each_checkpoint(autojump_clock, pair: SimulatedCluster)
     assert checkpoints > 5
 
 
-async def test_leave_registered_keeps_vote(autojump_clock, pair: SimulatedCluster) -> None:
+async def test_leave_registered_option_keeps_vote(autojump_clock, pair: SimulatedCluster) -> None:
     async with trio.open_nursery() as nursery:
         running = DeviceRunner(nursery)
         await running.start(pair, yes, leave_registered=True, master_wins=True)
@@ -622,7 +624,9 @@ async def test_startup_errors(autojump_clock, pair: SimulatedCluster) -> None:
 
 
 @pytest.mark.parametrize("node", [1, 2])
-async def test_name_conflict_advice(autojump_clock, pair: SimulatedCluster, node: int) -> None:
+async def test_name_conflict_says_to_stop_other_device(
+    autojump_clock, pair: SimulatedCluster, node: int
+) -> None:
     """Taking the name of corosync-qdevice, even on another node, would bypass qnetd."""
     async with await pair.connect(node) as theirs:
         await theirs.qdevice_register("Qdevice")
@@ -631,7 +635,9 @@ async def test_name_conflict_advice(autojump_clock, pair: SimulatedCluster, node
     assert not re.search("(that|same) name|device named", str(refused))
 
 
-async def test_wait_for_corosync(autojump_clock, pair: SimulatedCluster, running: DeviceRunner) -> None:
+async def test_wait_option_retries_until_daemon_starts(
+    autojump_clock, pair: SimulatedCluster, running: DeviceRunner
+) -> None:
     pair.kill(1)
     running.nursery.start_soon(partial(running.start, pair, yes, wait_for_corosync=True))
     await running.until(None, "corosync cannot be reached")
@@ -640,7 +646,7 @@ async def test_wait_for_corosync(autojump_clock, pair: SimulatedCluster, running
 
 
 @pytest.mark.parametrize("error", [Access("denied"), Security("untrusted"), Library("another /dev/shm")])
-async def test_wait_raises_permanent_errors(
+async def test_wait_option_raises_permanent_errors(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch, error: CsError
 ) -> None:
     FlakyInitialize(monkeypatch, Votequorum, 1, error)
@@ -664,7 +670,7 @@ async def test_unconfigured_device_error_has_hint(autojump_clock) -> None:
         assert REGISTERED not in await flags(cluster)
 
 
-async def test_report_error_unregisters_device(autojump_clock, pair: SimulatedCluster) -> None:
+async def test_failing_report_hook_unregisters_device(autojump_clock, pair: SimulatedCluster) -> None:
     def report(_: Ballot) -> None:
         raise RuntimeError("full")
 
@@ -706,7 +712,9 @@ async def test_transient_cmap_error_is_retried(
     assert attempts.number == 3
 
 
-async def test_slow_cmap_still_checks_config(autojump_clock, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_config_is_checked_after_cmap_try_again(
+    autojump_clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """A device without a quorum.device section must exit even if the first cmap read fails."""
     async with simulated_cluster(nodes=2) as cluster:
         FlakyInitialize(monkeypatch, Cmap, 1, TryAgain("corosync is still starting"))

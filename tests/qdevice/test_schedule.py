@@ -40,7 +40,7 @@ def test_device_dead_at_timeout() -> None:
     assert not made.is_alive(111.0)
 
 
-def test_interval_counts_from_round_start() -> None:
+def test_interval_is_measured_from_round_start() -> None:
     made = schedule()
     made.start_round(100.0)
     made.on_poll(101.0)
@@ -80,7 +80,7 @@ def test_dead_device_gets_no_sync_timeout() -> None:
     assert made.start_round(110.6).deadline == pytest.approx(119.6)
 
 
-def test_vote_life_covers_worst_case() -> None:
+def test_vote_lifetime_equals_worst_case() -> None:
     made = schedule(timeout=10.0, sync_timeout=30.0)
     # The worst case for a condition that was last true at t=100: the device polls as late as it can, and the
     # membership changes just before the vote would have expired.

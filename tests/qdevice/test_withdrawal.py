@@ -105,7 +105,7 @@ def reload(cluster: Cluster, config: Config) -> None:
     cluster[1].run(["corosync-cfgtool", "-R"], check=True)
 
 
-async def test_frozen_daemon_reports_leftover(
+async def test_vote_left_in_frozen_daemon_is_reported(
     start_cluster: StartCluster,
 ) -> None:
     pair = start_cluster(Config(nodes=(Node(1), Node(2)), device=Device(model="votequorum-ipc", votes=1)))
@@ -172,7 +172,7 @@ async def test_withdraws_despite_master_wins_error(
     assert len(device.left_behind) == 1
 
 
-async def test_failed_unregister_reports_leftover(
+async def test_failed_unregister_reports_remaining_vote(
     autojump_clock: trio.testing.MockClock,
     pair: SimulatedCluster,
     monkeypatch: pytest.MonkeyPatch,
@@ -223,7 +223,7 @@ async def test_dead_daemon_needs_no_withdrawal(
     assert (device.left_behind, caplog.messages) == ((), [])
 
 
-async def test_leftovers_cleared_on_reregister(
+async def test_reregistering_clears_left_behind(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     device = QuorumDevice("device", address=pair.address(1))
@@ -236,7 +236,7 @@ async def test_leftovers_cleared_on_reregister(
         assert device.left_behind == ()
 
 
-async def test_name_conflict_has_no_leftovers(autojump_clock, pair: SimulatedCluster) -> None:
+async def test_name_conflict_leaves_nothing_behind(autojump_clock, pair: SimulatedCluster) -> None:
     async with await pair.connect(1) as other:
         await other.qdevice_register("other")
         device = QuorumDevice("device", address=pair.address(1))
@@ -260,7 +260,7 @@ async def devices_disallowed(
         yield pair
 
 
-async def test_refused_device_unregisters_old_entry(
+async def test_refusal_removes_earlier_registration(
     autojump_clock, devices_disallowed: SimulatedCluster
 ) -> None:
     """A reload has disallowed devices, but the earlier registration still exists."""
@@ -273,7 +273,7 @@ async def test_refused_device_unregisters_old_entry(
     assert ["master_wins remains enabled" in sentence for sentence in device.left_behind] == [True] * refused
 
 
-async def test_refused_device_reports_leftover(
+async def test_refusal_reports_remaining_vote(
     autojump_clock, devices_disallowed: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Votequorum, "qdevice_unregister", hanging)
@@ -285,7 +285,7 @@ async def test_refused_device_reports_leftover(
 
 
 @pytest.mark.parametrize(("name", "stays"), [("another", False), ("device", True)])
-async def test_refused_device_keeps_registration(
+async def test_refusal_can_keep_earlier_registration(
     autojump_clock, devices_disallowed: SimulatedCluster, name: str, stays: bool
 ) -> None:
     """A registration is kept if it has another name, or if `leave_registered` is set."""
@@ -307,7 +307,7 @@ async def device_with_leftovers(cluster: SimulatedCluster, monkeypatch: pytest.M
     return device
 
 
-async def test_leftovers_kept_if_reregister_fails(
+async def test_failed_reregister_keeps_left_behind(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     device = await device_with_leftovers(pair, monkeypatch)
@@ -318,7 +318,7 @@ async def test_leftovers_kept_if_reregister_fails(
     assert device.left_behind == before
 
 
-async def test_leftovers_cleared_on_daemon_exit(
+async def test_daemon_exit_clears_left_behind(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     device = await device_with_leftovers(pair, monkeypatch)
@@ -328,7 +328,7 @@ async def test_leftovers_cleared_on_daemon_exit(
     assert device.left_behind == ()
 
 
-async def test_leftovers_cleared_if_unregistered(
+async def test_external_unregister_clears_left_behind(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     device = await device_with_leftovers(pair, monkeypatch)

@@ -153,7 +153,7 @@ def test_oversized_chunk_raises(ends: tuple[Ring, Ring], stem: str, size: int) -
         reader.read()
 
 
-def test_post_without_chunk_raises(
+def test_semaphore_post_on_empty_ring_raises(
     ends: tuple[Ring, Ring],
 ) -> None:
     """The reader must not return an earlier message again."""

@@ -63,7 +63,7 @@ print(semaphore.value(), semaphore.try_wait(), semaphore.value())
 
 @pytest.mark.parametrize("noise", [0, 1, 3, 4, 0x80, 0x7FFFFFFF, 0xFFFFFFFF])
 @pytest.mark.slow
-def test_counts_despite_corrupt_words(path: str, noise: int) -> None:
+def test_semaphore_tolerates_corrupt_fields(path: str, noise: int) -> None:
     """The peer may write anything to the other words of the semaphore."""
     argv = [sys.executable, "-c", COUNT_AFTER_CORRUPTION, path, str(noise)]
     done = subprocess.run(argv, capture_output=True, text=True, timeout=20, check=False)
@@ -111,7 +111,7 @@ def test_post_wakes_uncounted_libc_waiter(memory: GuardedMemory, path: str) -> N
             waiter.kill()
 
 
-def test_control_count_goes_negative(memory: GuardedMemory) -> None:
+def test_decrement_below_zero_spares_other_words(memory: GuardedMemory) -> None:
     """A decrement must not change the neighboring words.
 
     `sent` always comes first, so on big-endian machines, the two words don't form a semaphore.

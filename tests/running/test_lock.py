@@ -56,7 +56,7 @@ async def test_lease_renewed_until_release(
         await permit.release(final=True)
 
 
-async def test_unreported_expired_lease_reclaimed(
+async def test_lease_expiring_before_use_is_reacquired(
     shm_daemon: Daemon, instant_lock: None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The first lease expires before the permit has reported it."""
@@ -151,7 +151,7 @@ async def test_crash_is_not_reported_as_slow(virtual_time: trio.testing.MockCloc
         assert permission.reason.startswith("the lease expired: nothing is listening")
 
 
-async def test_no_lock_after_pause(virtual_time: trio.testing.MockClock) -> None:
+async def test_resumed_isolated_node_gets_no_lock(virtual_time: trio.testing.MockClock) -> None:
     """A resumed corosync may report quorum in a ring that the others have left, but no claim is confirmed."""
     async with (
         simulated_cluster(nodes=3, detection_delay=True) as cluster,
@@ -222,7 +222,7 @@ def test_invalid_lock_name_is_rejected() -> None:
             LockPermit(name, stop_within=1)
 
 
-def test_infinite_stop_within_is_rejected() -> None:
+def test_infinite_stop_timeout_is_rejected() -> None:
     with pytest.raises(InvalidParam, match="wait forever"):
         LockPermit("web", stop_within=math.inf)
 

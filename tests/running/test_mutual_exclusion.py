@@ -36,7 +36,7 @@ def test_mutual_exclusion_and_liveness() -> None:
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.__name__)
-def test_hard_scenarios_stay_exclusive(scenario: Callable[[ScenarioContext], None]) -> None:
+def test_mutual_exclusion_holds_in_edge_cases(scenario: Callable[[ScenarioContext], None]) -> None:
     """Each scenario breaks a simpler version of the locking rules."""
     outcome = history(FIRST_SEED, scenario)
     assert outcome.violation is None, _format_failure(outcome)

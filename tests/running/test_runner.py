@@ -78,7 +78,7 @@ def near_deadline(monkeypatch: pytest.MonkeyPatch) -> float:
 
 
 @in_each_loop
-async def test_release_after_each_run() -> None:
+async def test_permit_is_released_after_each_run() -> None:
     permit = ScriptedPermit(NO, YES, YES, NO)
     assert await permit.run(None, "done") == "done"
     assert permit.heard == ["starts", "ended", "starts", "ended for good", "closed"]
@@ -92,7 +92,7 @@ async def test_expired_permission_stops_work(near_deadline: float) -> None:
 
 
 @in_each_loop
-async def test_expired_permission_released_unused() -> None:
+async def test_expired_permission_does_not_start_work() -> None:
     permit = ScriptedPermit(Permission(boottime(), "late"))
     await permit.run("done")
     assert permit.heard == ["ended", "starts", "ended for good", "closed"]
@@ -131,7 +131,7 @@ async def test_log_shows_why_quorum_is_unknown(near_deadline: float) -> None:
 
 
 @in_each_loop
-async def test_stop_reports_latest_detail(near_deadline: float) -> None:
+async def test_stop_message_shows_latest_cause(near_deadline: float) -> None:
     """A change of detail is not logged, but it must not leave an outdated cause in the last message."""
     unknown = [Permission(near_deadline, "unknown", detail) for detail in ("it is slow", "it has crashed")]
     permit = ScriptedPermit(Permission(near_deadline, "yes"), *unknown)

@@ -27,7 +27,7 @@ from votequorum_ipc.blocking import Votequorum
 STOP_WITHIN = 1.0
 
 
-def test_holder_and_takeover(cluster3: Cluster, tmp_path: Path) -> None:
+def test_holder_command_and_lock_takeover(cluster3: Cluster, tmp_path: Path) -> None:
     with lock_cluster(cluster3, tmp_path, STOP_WITHIN) as contenders:
         first = contenders.holder()
         answers = {node.nodeid: votequorum_ipc(node, "holder", NAME) for node in cluster3}

@@ -20,7 +20,7 @@ def test_quorum_options_match_cluster_config():
     assert options == {*QuorumOptions.__annotations__}
 
 
-async def test_up_with_overdue_device_poll(mock_clock):
+async def test_node_starts_while_device_poll_is_overdue(mock_clock):
     async with (
         simulated_cluster(nodes=2, device=DeviceConfig(votes=1)) as cluster,
         trio.open_nursery() as nursery,
@@ -35,7 +35,7 @@ async def test_up_with_overdue_device_poll(mock_clock):
         nursery.cancel_scope.cancel()
 
 
-async def test_up_with_invalid_config_is_atomic():
+async def test_invalid_config_leaves_node_down():
     device = DeviceConfig(votes=2)
     async with simulated_cluster(nodes=3, device=device, latency=Latency(seed=1)) as cluster:
         # Running nodes accept this in a reload, but corosync rejects it at startup.

@@ -47,7 +47,7 @@ def test_faults_work_through_proxy(open_cluster):
         assert not quorate(cluster, 1)
 
 
-def test_reform_of_down_node_is_noop():
+def test_reforming_ring_of_down_node_is_noop():
     with simulated_cluster_in_thread(nodes=3) as cluster:
         cluster.kill(1)
         assert Happening("reform", (1,)).happen(cluster) == []
@@ -87,7 +87,7 @@ async def test_pause_blocks_events_and_connects(transport, autojump_clock):
     assert completed == {"event", "client"}
 
 
-async def test_kill_while_paused_fails_calls():
+async def test_killing_paused_node_fails_pending_calls():
     async with simulated_cluster(nodes=2) as cluster, trio.open_nursery() as nursery:
         votequorum = await cluster.connect(1)
 
@@ -111,7 +111,7 @@ async def test_device_votes_again_after_pause():
         assert (info.total_votes, InfoFlags.QDEVICE_CAST_VOTE in info.flags) == (3, True)
 
 
-async def test_fault_applies_to_later_start():
+async def test_fault_set_while_down_applies_on_start():
     async with simulated_cluster(nodes=2) as cluster:
         cluster.kill(1)
         cluster.set_busy(1)

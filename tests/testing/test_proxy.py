@@ -99,7 +99,7 @@ def test_kill_disconnects_clients() -> None:
             votequorum.getinfo(timeout=30)
 
 
-def test_keep_time_completes_delayed_call() -> None:
+def test_delayed_call_completes_with_keep_time() -> None:
     options: dict[str, Any] = {"device": DeviceConfig(votes=1), "latency": Latency(seed=1)}
     with (
         simulated_cluster_in_thread(nodes=2, keep_time=True, **options) as cluster,

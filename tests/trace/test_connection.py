@@ -126,7 +126,7 @@ def test_unread_events_are_reported(fake):
     assert not [*connection.stalls(3)]
 
 
-def test_full_event_ring_warns_of_memory(fake):
+def test_full_event_ring_warns_of_memory_growth(fake):
     connection = watched(fake)
     while fake.events.write(EXPECTEDVOTES_NOTIFICATION.encode(context=0, expected_votes=3)):
         pass

@@ -42,7 +42,7 @@ def written(directory: Path, data: bytes) -> Path:
     return path
 
 
-def test_merged_by_mergecap(tmp_path):
+def test_mergecap_output_is_readable(tmp_path):
     """The interfaces differ in link type and timestamp resolution."""
     if not shutil.which("mergecap"):
         skip_unavailable("mergecap is not installed")
@@ -70,7 +70,7 @@ def test_network_only_capture_is_rejected(tmp_path):
 
 
 @pytest.mark.parametrize("missing", [1, len(TROUBLE) + 20, len(TROUBLE) + 21])
-def test_truncated_block(tmp_path, missing):
+def test_truncated_block_raises(tmp_path, missing):
     with pytest.raises(MessageError, match="truncated"):
         list(read(written(tmp_path, section("<", USER0, 1)[:-missing])))
 

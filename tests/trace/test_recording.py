@@ -109,7 +109,7 @@ def test_filtered_file_keeps_calls_paired(tmp_path):
     assert first.client.program == Program(17, "corosync-quorumtool")
 
 
-def test_reused_pid_keeps_right_program(tmp_path):
+def test_programs_with_same_pid_stay_distinct(tmp_path):
     programs = [TOOL, Program(17, "python3", "python3 a.py"), Program(17, "python3", "python3 b.py")] * 2
     path = recorded(tmp_path / "file", *(SeenEvent(1, Client(one, "cpg"), b"event") for one in programs))
     assert [each.client.program for each in read(path)] == programs
@@ -123,7 +123,7 @@ def large_messages():
 
 
 @pytest.mark.parametrize("length", [11, 12, 13, 107])
-def test_long_service_name(tmp_path, length):
+def test_long_service_name_round_trip(tmp_path, length):
     events = [SeenEvent(1, Client(TOOL, "s" * length), bytes(size)) for size in (24, 300_000)]
     assert summary(read(editcap(recorded(tmp_path / "file", *events)))) == summary(events)
 
@@ -154,14 +154,14 @@ def test_missing_fragment_is_reported(tmp_path, dropped):
         (lambda raw: raw[:40] + b"\4" + raw[41:], "unsupported format version 4"),
     ],
 )
-def test_invalid_file_error_names_problem(tmp_path, change, problem):
+def test_invalid_file_error_gives_reason(tmp_path, change, problem):
     path = recorded(tmp_path / "file", *(SeenEvent(n, Client(TOOL, "cpg"), b"event") for n in range(50)))
     path.write_bytes(change(path.read_bytes()))
     with pytest.raises(MessageError, match=f"^{path}: .*{problem}"):
         [*read(path)]
 
 
-def test_missing_dpkt_names_extra(monkeypatch):
+def test_missing_dpkt_suggests_cli_extra(monkeypatch):
     monkeypatch.setitem(sys.modules, "dpkt", None)
     with pytest.raises(NotSupported, match=r"votequorum-ipc\[cli\]"):
         [*read(VERSION_1)]

@@ -80,7 +80,7 @@ def members(event: SeenEvent) -> set[int]:
     return {nodeid for nodeid, state in QUORUM_NOTIFICATION.decode(event.data).node_list if state == 1}
 
 
-def test_detects_server_exit_without_leak(start_daemon):
+def test_server_exit_is_detected_without_fd_leak(start_daemon):
     daemon = start_daemon(Config())
     with daemon.namespace(), CVotequorum():
         before = [*Path("/proc/self/fd").iterdir()]
@@ -107,7 +107,7 @@ def empty_directory():
     shutil.rmtree(directory, ignore_errors=True)
 
 
-def test_late_rings_are_traced(monkeypatch, empty_directory):
+def test_rings_created_late_are_traced(monkeypatch, empty_directory):
     monkeypatch.setattr("votequorum_ipc.trace.discovery._RING_CREATION_TIMEOUT", DEADLINE)
     with Tracer(os.getpid()) as tracer:
         seen = tracer.poll()  # This returns after the tracer has examined the empty directory.
@@ -117,7 +117,7 @@ def test_late_rings_are_traced(monkeypatch, empty_directory):
     assert not troubles(seen, "was refused")
 
 
-def test_missing_rings_count_as_refused(monkeypatch, empty_directory):
+def test_client_without_rings_is_shown_as_refused(monkeypatch, empty_directory):
     monkeypatch.setattr("votequorum_ipc.trace.discovery._RING_CREATION_TIMEOUT", 0.1)
     with Tracer(os.getpid()) as tracer:
         until(tracer, lambda seen: troubles(seen, "was refused"))
@@ -210,7 +210,7 @@ def test_file_descriptors_above_fd_setsize():
             assert len(with_layout(until(tracer, lambda seen: with_layout(seen, GETINFO)), GETINFO)) == 1
 
 
-def test_other_service_is_not_paired():
+def test_non_corosync_messages_are_not_paired():
     """Pacemaker answers some requests with an event, so pairing in order would shift all later responses."""
     with Tracer(os.getpid(), is_corosync=False) as tracer:
         tracer.poll()
@@ -229,7 +229,7 @@ def test_other_server_is_not_called_corosync(monkeypatch, empty_directory):
     assert not troubles(seen, "corosync")
 
 
-def test_connection_limit(monkeypatch):
+def test_connection_limit_is_enforced(monkeypatch):
     monkeypatch.setattr("votequorum_ipc.trace.tracer.MAX_CONNECTIONS", 1)
     with FakeConnection(), FakeConnection(), Tracer(os.getpid()) as tracer:
         until(tracer, lambda seen: troubles(seen, "the limit of 1 connections has been reached"))

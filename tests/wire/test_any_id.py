@@ -37,7 +37,7 @@ def test_id_out_of_range():
         TICK.encode(id=2**31, count=0)
 
 
-def test_size_is_still_checked():
+def test_wrong_size_is_rejected():
     with pytest.raises(MessageError, match=r"tick event\.size"):
         TICK.decode(ACK.encode(id=3))
 
@@ -62,5 +62,5 @@ def test_id_zero_is_not_refusal():
     assert wire.identify(MESSAGES, ACK.encode(id=0), from_server=True) is ACK
 
 
-def test_dump_error_response():
+def test_dump_shows_error_code():
     assert "error = 7" in ACK.dump(ACK.encode(id=3, error=7))

@@ -330,7 +330,7 @@ def stream_at(offset, data=b""):
 
 @given(samples())
 @settings(max_examples=60, deadline=None)
-def test_copies_match_struct(sample):
+def test_copied_fast_struct_matches_struct(sample):
     """Compiling, copying and pickling work for our definitions whenever they work for construct's."""
     reference = c.Struct(*sample.reference)
     raw = reference.build(sample.values)

@@ -321,7 +321,7 @@ def test_oversized_name_length_raises(layout: Layout, name: str, length: int) ->
         (b"abcde", 0, ""),
     ],
 )
-def test_name_length_and_embedded_nul(layout: Layout, name: str, raw: bytes, length: int, text: str) -> None:
+def test_name_ends_at_length_or_nul(layout: Layout, name: str, raw: bytes, length: int, text: str) -> None:
     """A name ends at its length. Only a CPG group name may contain NUL."""
     field = named_fields(layout)[name]
     if not isinstance(field, MarCpgName):

@@ -61,7 +61,7 @@ def test_parse_error_is_construct_error(raw, field):
         assert caught.value.field.endswith(field)
 
 
-def test_select_distinguishes_messages():
+def test_construct_select_picks_matching_message():
     either = c.Select(votequorum.GETINFO.construct, votequorum.SETVOTES.construct)
     assert either.parse(SETVOTES) == {"id": 2, "size": 24, "votes": 3, "nodeid": 2}
 
@@ -133,11 +133,11 @@ def test_unpickle_in_another_process():
     assert done.stdout == b"setvotes_request(votes=3, nodeid=2)\n"
 
 
-def test_replace_layout_id():
+def test_dataclass_replace_changes_message_id():
     assert wire.message_id(dataclasses.replace(votequorum.GETINFO, id=77).encode(nodeid=1)) == 77
 
 
-def test_event_and_failure_without_service():
+def test_event_and_failure_layouts_work_alone():
     assert event("tick", 3, "tick").encode() == struct.pack("=i4xi4xi4x", 3, 24, 1)
     assert failure("no", 4, "no").is_failure
 
@@ -198,7 +198,7 @@ def pickled(value):
 
 @pytest.mark.parametrize("clone", [copy.deepcopy, pickled])
 @pytest.mark.parametrize("service", wire.SERVICES)
-def test_copies_of_built_in_messages(service, clone):
+def test_built_in_messages_can_be_copied(service, clone):
     messages = wire.service_messages(service)
     samples = {layout: frame.data for frame in load(service) if (layout := layout_of(service, frame))}
     for layout, raw in samples.items():
@@ -214,7 +214,7 @@ def test_copies_of_built_in_messages(service, clone):
 
 
 @pytest.mark.parametrize("clone", [copy.deepcopy, pickled])
-def test_copy_of_custom_message(shop, clone):
+def test_custom_message_can_be_copied(shop, clone):
     """construct cannot pickle a CString, but it can pickle what a CString has parsed."""
     layout = shop.request("note", 1, "text" / c.CString("utf8"))
     parsed = clone(shop.from_client.parse(layout.encode(text="a")))
@@ -233,7 +233,7 @@ def test_shallow_copy_is_new_layout():
 
 
 @pytest.mark.parametrize("clone", [copy.deepcopy, pickled])
-def test_copies_of_construct_errors(clone):
+def test_construct_errors_can_be_copied(clone):
     definition = cpg.MCAST.construct
     for fail in (lambda: definition.parse(GETINFO), lambda: definition.build({"guarantee": 0, "message": 1})):
         with pytest.raises(c.ConstructError) as caught:
@@ -242,7 +242,7 @@ def test_copies_of_construct_errors(clone):
         assert (type(copied), str(copied), copied.path) == (caught.type, str(caught.value), caught.value.path)
 
 
-def test_count_in_compiled_struct():
+def test_count_field_works_in_compiled_struct():
     def compiled(field):
         return c.Struct("count" / CountOf(c.Int8un, "items"), "items" / field).compile()
 
@@ -266,7 +266,7 @@ def test_circular_size_is_rejected(shop):
         layout.encode()
 
 
-def test_payload_with_index_is_buffer():
+def test_int_like_buffer_is_encoded_as_bytes():
     class Scalar(ctypes.c_uint32):
         """A buffer with `__index__`, like `numpy.uint32`."""
 

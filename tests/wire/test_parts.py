@@ -76,7 +76,7 @@ def test_dump_of_wrong_message_raises():
 
 
 @pytest.mark.parametrize("layout", [each for layouts in SERVICES.values() for each in layouts], ids=str)
-def test_parts_are_contiguous(layout):
+def test_layout_parts_are_contiguous(layout):
     end = 0
     for part in parts(layout.construct):
         assert part.start == end
@@ -84,7 +84,7 @@ def test_parts_are_contiguous(layout):
     assert end == layout.least_size
 
 
-def test_pieces_are_contiguous():
+def test_parsed_message_pieces_are_contiguous():
     data = quorum.V1_NODELIST_NOTIFICATION.encode(
         ring_id=(1, 2), member_list=[1, 2, 3], joined_list=[3], left_list=[]
     )

@@ -54,7 +54,7 @@ BOOTED = (
     "tests/ring/test_platform.py",
     "tests/ring/test_semaphore.py",
     "tests/ipc/test_connection.py::test_shared_counters_return_to_zero",
-    "tests/ipc/test_connection.py::test_send_ignores_words_beside_counter",
+    "tests/ipc/test_connection.py::test_send_tolerates_corrupt_control_block",
     "tests/ipc/test_connection.py::test_raw_request_to_each_service",
     "tests/against_corosync/test_calls.py::test_getinfo_matches_libvotequorum",
     "tests/against_corosync/test_calls.py::test_quorum_calls_match_libquorum",

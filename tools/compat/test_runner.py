@@ -159,7 +159,7 @@ def test_corosync_variable_not_inherited(
     assert "COROSYNC is not set" in (tmp_path / "log").read_text()
 
 
-def test_earlier_outcomes_are_kept(tmp_path: Path) -> None:
+def test_storing_outcome_keeps_other_cells(tmp_path: Path) -> None:
     first, second, again = (
         Outcome(
             CELLS[1], Versions("3.1.7", "2.0.6", "3.11.2"), passed=5, failures=("a::b",), commit="0123abcd"
@@ -174,7 +174,7 @@ def test_earlier_outcomes_are_kept(tmp_path: Path) -> None:
     assert stored(tmp_path) == [second, again]
 
 
-def test_all_skipped_cell_fails() -> None:
+def test_cell_fails_if_all_tests_are_skipped() -> None:
     assert not Outcome(CELL, skipped=3).good
 
 

@@ -128,7 +128,7 @@ async def test_restart_between_polls_is_reported() -> None:
     assert [notice.event for notice in notices[:3]] == ["status", "lost", "status"]
 
 
-async def test_unresponsive_daemon_starts_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_first_event_is_unknown_if_daemon_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
     device = DeviceConfig(votes=1, timeout=100_000, sync_timeout=100_000)
     notices: list[Notice] = []
     async with simulated_cluster(nodes=3, device=device) as cluster:
@@ -170,7 +170,7 @@ async def test_pending_change_is_dropped_on_stop(log: Path) -> None:
     assert log.read_text().splitlines() == ["stopped: 1"]
 
 
-async def test_no_provider_is_unknown(log: Path) -> None:
+async def test_status_is_unknown_without_provider(log: Path) -> None:
     async with simulated_cluster(nodes=1, provider="") as cluster, monitoring(cluster, LOG):
         await logged(log, "status: unknown")
 
@@ -231,7 +231,7 @@ def links_of(printer: Recorded) -> list[bool]:
     return [bool(told.values["connected"]) for told in printer.reports if told.event == "link"]
 
 
-async def test_link_and_device_variables(log: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_hook_gets_link_and_device_variables(log: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watching, "LINK_SECONDS", 0.01)
     text = 'echo "$QUORUM_CHANGE $QUORUM_CHANGE_NODE_ID $QUORUM_CHANGE_LINK$QUORUM_CHANGE_FLAGS" >> "$LOG"'
     async with (
@@ -292,7 +292,7 @@ async def started(log: Path, **how: Any) -> AsyncIterator[tuple[Started, Simulat
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-async def test_signal_exits_after_final_hook(log: Path, number: signal.Signals) -> None:
+async def test_signal_runs_final_hook_before_exit(log: Path, number: signal.Signals) -> None:
     async with started(log) as (process, _):
         process.send_signal(number)
 
@@ -470,7 +470,7 @@ def test_systemd_unit_is_valid(tmp_path: Path) -> None:
     assert done.stderr == ""
 
 
-def test_unit_variables_match_final_hook() -> None:
+def test_systemd_unit_sets_final_hook_variables() -> None:
     """If monitor is killed, the unit runs the command with the variables that monitor would set."""
     unit = (ROOT / "contrib" / "votequorum-monitor@.service").read_text()
     told = dict(re.findall(r"(QUORUM_\w+)=(\S*)", unit))

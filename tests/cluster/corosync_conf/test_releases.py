@@ -58,7 +58,7 @@ def test_files_accepted_by_3_1_7_and_main(content: bytes, starts: bool, starts_w
         ("secauth: on", ""),
     ],
 )
-def test_before_upgrade_advice(totem: str, said: str) -> None:
+def test_upgrade_advice_lists_required_changes(totem: str, said: str) -> None:
     needed = parse_corosync_conf(conf(totem, KEY)).before_upgrade
     assert said in needed
     assert bool(said) == bool(needed)
@@ -71,7 +71,7 @@ def test_key_from_newer_release_warns() -> None:
     assert parse_corosync_conf(conf("ip_dscp: 46"), MAIN).warnings == ()
 
 
-def test_future_version_parses_as_main() -> None:
+def test_future_version_maps_to_main_branch() -> None:
     assert (release("3.1.7"), release("3.1.11"), release("4.0")) == (REFERENCE, MAIN, MAIN)
 
 
@@ -112,13 +112,13 @@ def test_logger_subsection_in_3_1_10():
     assert keys["logging.logger_subsys.A.inner.debug"] == "x"
 
 
-def test_no_break_byte_inside_value():
+def test_byte_0xa0_is_kept_inside_value():
     """The byte 0xA0 is whitespace only around a value. It is also the second byte of "à"."""
     assert (
         keys_in_3_1_10(conf("\xa0cluster_name\xa0:\xa0l\xc3\xa0-bas\xa0"))["totem.cluster_name"] == "là-bas"
     )
 
 
-def test_corosync_logging_daemon_keys():
+def test_logging_daemon_corosync_sets_global_keys():
     keys = keys_in_3_1_10(conf(after="logging {\nlogging_daemon {\nname: corosync\ndebug: on\n}\n}\n"))
     assert [name for name in keys if name.startswith("logging.")] == ["logging.debug"]

@@ -41,7 +41,7 @@ def test_dotted_section_name_is_not_nested() -> None:
     assert messages_for("old.quorum {\n}\n" + conf(3)) == ()
 
 
-def test_earlier_error_keeps_its_remedy() -> None:
+def test_unclosed_section_does_not_hide_error() -> None:
     """An unclosed section later in the file does not replace the remedy."""
     text = conf(3).replace("version: 2", "version: two").replace(f"{NODE}    }}\n", NODE)
     with pytest.raises(ConfigurationError, match=r"line 2: .* expected to be integer"):
@@ -68,7 +68,7 @@ def test_trailing_comment_named_as_cause(key: str, value: str) -> None:
 
 
 @pytest.mark.parametrize("value", ["db1  # old box", '"db1"'])
-def test_name_keeps_comment_and_quotes(value: str) -> None:
+def test_comment_or_quotes_in_node_name_warn(value: str) -> None:
     conf_ = parse_corosync_conf(conf(3).replace("nodeid: 1", f"nodeid: 1\n        name: {value}"))
     assert conf_.cluster.nodes[0].name == value
     [warning] = conf_.warnings

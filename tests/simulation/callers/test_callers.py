@@ -36,14 +36,14 @@ KNOWN_CALLERS = {
 
 
 @pytest.mark.parametrize("name", KNOWN_CALLERS)
-def test_known_caller(name):
+def test_regression_callers_get_no_stale_quorum(name):
     """Each of these callers has reported quorum long after its node had lost it."""
     outcome = run_plan(KNOWN_CALLERS[name])
     assert outcome.violation is None, "\n".join([outcome.violation, *outcome.trace])
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_ring_forms_during_query(seed):
+def test_no_stale_quorum_if_ring_forms_mid_query(seed):
     """The status of the old ring must not be combined with the healthy statistics of the new one."""
     partition = Episode(Fault.PARTITION, start=0.1, resume=0.1, end=8.4)
     tasks = (Habits(iterates=False),)
@@ -54,7 +54,7 @@ def test_ring_forms_during_query(seed):
 @pytest.mark.parametrize(
     "seed", [*range(4), *(pytest.param(seed, marks=pytest.mark.thorough) for seed in range(4, 100))]
 )
-def test_drawn_caller(seed):
+def test_random_callers_satisfy_invariants(seed):
     outcome = run(seed)
     assert outcome.violation is None, summary(outcome, CALLERS)
 
