@@ -17,7 +17,6 @@ from typing import Any, Final
 
 from hypothesis import given, seed
 from hypothesis import strategies as st
-from hypothesis.errors import Flaky
 
 ROLES: Final = ("client", "server")
 NO_BUG: Final = "none"
@@ -97,6 +96,6 @@ def passes(recipe: dict[str, Any], role: str, case: object) -> bool:
         else:
             recipe["given"] = lambda _: given(st.just(case))
             test()
-    except (AssertionError, Flaky):
+    except Exception:
         return False
     return True

@@ -70,12 +70,16 @@ class Run:
             return self.cpu_seconds > self.limit
         return self.seconds > self.limit
 
+    def mark_failed(self) -> None:
+        """Record that the latest case has failed."""
+        self.found = True
+        self.first_failure = self._latest_case
+
     def before_case(self, case: object) -> None:
         """Count a case, or raise `_Stop` if the run is over."""
         # The previous case may have failed in the recipe's own assertions, so we ask hypothesis.
         if self._latest is not None and self._latest.interesting_origin is not None:
-            self.found = True
-            self.first_failure = self._latest_case
+            self.mark_failed()
             if not self.shrink:
                 self.report = f"{self._latest.interesting_origin}\n{self.report}\n{self._latest_case!r}"
                 raise _Stop
@@ -115,7 +119,7 @@ def run_once(program: Program, recipe: dict[str, Any], seed: int, run: Run) -> N
     except _Stop:
         runs.forget()
     except (AssertionError, Flaky) as error:
-        run.found = True
+        run.mark_failed()
         run.report = _with_notes(error)
 
 
