@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from hypothesis import given, seed
+from hypothesis import given, seed, settings
 from hypothesis import strategies as st
 
 ROLES: Final = ("client", "server")
@@ -66,6 +66,8 @@ class Program:
         source = source.replace('"shm"', repr(transport)).replace('"votequorum"', repr(self.service))
         namespace: dict[str, Any] = {}
         exec(source, namespace)
+        # A run must not replay earlier failures. `seed` prevents that, unless settings are applied after it.
+        namespace["fuzz_settings"] = settings(namespace["fuzz_settings"], database=None)
         prefix = f"planted-{os.getpid()}"
         values = {"bug": bug, "transport": transport, "name": f"{prefix}-{self.service}"}
         namespace[self.role.upper()] = [str(executable), *(each.format(**values) for each in self.arguments)]
