@@ -30,6 +30,8 @@ class SimulatedDaemon:
 
     def __init__(self, cluster: SimulatedClusterProxy, transport: TransportName) -> None:
         self._cluster = cluster
+        # No client has connected yet. Any directory with the simulator's pid is from a dead process.
+        self._stale = set(leftovers.SHARED_MEMORY.glob("qb-*"))
         self.config = Config(transport=transport)
         with blocking.Votequorum.initialize(address=cluster.address(1)) as vq:
             self.pid = vq._handle.connection.server_pid
@@ -45,13 +47,13 @@ class SimulatedDaemon:
 
     def connections(self) -> list[Path]:
         """The /dev/shm directories of the existing connections."""
-        return leftovers.connections(self.pid)
+        return [path for path in leftovers.connections(self.pid) if path not in self._stale]
 
     @contextlib.contextmanager
     def restarted(self, votes: int) -> Iterator[None]:
         """Restart the node with this many votes, and redirect the default address to it during the block."""
         self._cluster.kill(1)
-        eventually(lambda: not self.connections())
+        eventually(lambda: not self.connections(), otherwise=lambda: f"{self.connections()} are removed")
         self._cluster.reload(ClusterConfig(nodes=(NodeConfig(1, votes),)))
         self._cluster.up(1)
         self._cluster.settle()
