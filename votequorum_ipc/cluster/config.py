@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, fields, replace
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
+from .._util.pickling import restore_with_defaults
 from ..types import TieBreaker, TypedValue, ValueType
 
 PROVIDER = "corosync_votequorum"
@@ -184,16 +185,8 @@ class ClusterConfig:
         raise KeyError(nodeid)
 
 
-def _restore_config(config: ClusterConfig, values: list[Any]) -> None:
-    """Unpickle a `ClusterConfig`. Older pickles lack the last fields, which get their defaults."""
-    members = fields(config)
-    defaults = [member.default for member in members[len(values) :]]
-    for member, value in zip(members, [*values, *defaults], strict=True):
-        object.__setattr__(config, member.name, value)
-
-
 # Before Python 3.11.4, `dataclass(slots=True)` replaces a `__setstate__` that the class defines.
-ClusterConfig.__setstate__ = _restore_config  # type: ignore[attr-defined]
+ClusterConfig.__setstate__ = restore_with_defaults  # type: ignore[attr-defined]
 
 
 def configuration(

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import enum
 import warnings
-from dataclasses import dataclass, field, fields
-from typing import Any
+from dataclasses import dataclass, field
 
+from .._util.pickling import restore_with_defaults
 from ..errors import CsError
 from .enumerations import InfoFlags
 from .nodes import NodeInfo, RingId
@@ -267,13 +267,5 @@ class QuorumView:
         return self.status.margin
 
 
-def _restore_view(view: QuorumView, values: list[Any]) -> None:
-    """Unpickle a `QuorumView`. Older pickles lack the last fields, which get their defaults."""
-    members = fields(view)
-    defaults = [member.default for member in members[len(values) :]]
-    for member, value in zip(members, [*values, *defaults], strict=True):
-        object.__setattr__(view, member.name, value)
-
-
 # Before Python 3.11.4, `dataclass(slots=True)` replaces a `__setstate__` that the class defines.
-QuorumView.__setstate__ = _restore_view  # type: ignore[attr-defined]
+QuorumView.__setstate__ = restore_with_defaults  # type: ignore[attr-defined]
