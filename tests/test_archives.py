@@ -90,11 +90,11 @@ def files_naming_findings(archive: Path) -> set[str]:
     return {name for name, text in texts.items() if pattern.search(name) or pattern.search(text)}
 
 
-def test_sdist_omits_findings(archives: Path) -> None:
+def test_sdist_omits_fuzzer_findings(archives: Path) -> None:
     assert files_naming_findings(next(archives.glob("*.tar.gz"))) == set()
 
 
-def test_debian_source_omits_findings(tmp_path: Path) -> None:
+def test_debian_source_omits_fuzzer_findings(tmp_path: Path) -> None:
     """The binary packages contain only the wheel and pages of docs/, which the other tests cover."""
     if not shutil.which("dpkg-source"):
         pytest.skip("dpkg-source, of dpkg-dev, is not installed")

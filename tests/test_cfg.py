@@ -137,7 +137,7 @@ async def test_links_with_mixed_address_families(start_daemon, addresses):
             assert len(await cfg.ring_status_get()) == 3
 
 
-async def test_ring_status_refused_for_unnamed_node(start_daemon):
+async def test_ring_status_raises_if_node_has_no_name(start_daemon):
     """The request would crash corosync, so it is not sent."""
     if installation.demands_encryption():
         pytest.skip("this corosync has no udpu transport")
@@ -153,7 +153,7 @@ async def test_ring_status_refused_for_unnamed_node(start_daemon):
 # --- configuration ---
 
 
-async def test_reload_ignores_stale_error_message(start_daemon, monkeypatch):
+async def test_old_reload_error_is_not_reported_again(start_daemon, monkeypatch):
     if installation.version() >= (3, 1, 9):
         pytest.skip("this corosync deletes the key that the test sets in its place")
     with start_daemon(Config()).namespace():
@@ -170,7 +170,7 @@ async def test_reload_ignores_stale_error_message(start_daemon, monkeypatch):
                 await cfg.reload_config()
 
 
-async def test_reload_valid_and_invalid_config(start_daemon: StartDaemon) -> None:
+async def test_reload_accepts_only_valid_config(start_daemon: StartDaemon) -> None:
     config = Config(nodes=(Node(1),), quorum={"expected_votes": 1})
     node = start_daemon(config)
     file = node.directory / "corosync.conf"
@@ -236,7 +236,7 @@ async def test_tracking_client_can_veto_shutdown(start_daemon: StartDaemon) -> N
     ]
 
 
-async def test_second_or_unanswered_shutdown_fails(
+async def test_concurrent_or_unanswered_shutdown_raises(
     start_daemon: StartDaemon,
 ) -> None:
     """A second concurrent shutdown is refused, and a shutdown without a reply is aborted."""
@@ -266,7 +266,7 @@ async def test_second_or_unanswered_shutdown_fails(
     assert node.alive
 
 
-async def test_shutdown_skips_client_after_trackstop(start_daemon: StartDaemon) -> None:
+async def test_client_has_no_veto_after_trackstop(start_daemon: StartDaemon) -> None:
     if installation.version() < (3, 1, 1):
         pytest.skip("tracking shutdowns requires corosync 3.1.1")
     node = start_daemon(Config())
@@ -300,7 +300,7 @@ async def test_trackstop_response_is_optional(monkeypatch, transport, responds):
             assert (await cfg.node_status_get(1)).nodeid == await cfg.local_get() == 1
 
 
-async def test_immediate_shutdown_skips_clients(start_daemon: StartDaemon) -> None:
+async def test_immediate_shutdown_does_not_ask_clients(start_daemon: StartDaemon) -> None:
     node = start_daemon(Config())
     async with await connected(node) as cfg, await connected(node) as tracking:
         await tracking.trackstart()

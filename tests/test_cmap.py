@@ -52,7 +52,7 @@ def cmapctl_values(daemon: Daemon, *arguments: str) -> dict[str, tuple[str, str]
 
 @pytest.mark.parametrize(("kind", "value", "letters"), VALUES, ids=lambda value: str(value))
 @all_backends()
-async def test_set_is_readable_by_c_clients(
+async def test_written_value_is_readable_by_c_clients(
     shm_daemon: Daemon, kind: ValueType, value: Value, letters: str
 ) -> None:
     async with await Cmap.initialize() as cmap:
@@ -90,7 +90,7 @@ async def test_binary_value_round_trip(any_shm_daemon: AnyDaemon, size: int) -> 
 
 
 @pytest.mark.parametrize("kind", [None, ValueType.BINARY])
-async def test_set_measures_buffer_in_bytes(any_shm_daemon, kind):
+async def test_array_value_is_measured_in_bytes(any_shm_daemon, kind):
     words = array.array("I", [1, 2, 3, 4])
     async with Cmap.initialize() as cmap:
         await cmap.set("example.key", words, kind)
@@ -200,7 +200,7 @@ async def test_stats_can_be_cleared(start_daemon):
 
 
 @pytest.mark.parametrize("changes", [TrackType.MODIFY, TrackType.DELETE, ALL | TrackType.PREFIX])
-async def test_stats_string_cannot_be_tracked(changes):
+async def test_tracking_string_statistic_is_rejected(changes):
     """corosync would copy the string into 8 bytes. The name is only special in the statistics map."""
     async with simulated_cluster(1) as cluster:
         async with Cmap.initialize(map="stats", address=cluster.address(1)) as stats:
@@ -252,7 +252,7 @@ async def test_cmap_changes_arrive_as_events(any_daemon: AnyDaemon) -> None:
 
 
 @all_backends()
-async def test_track_prefix_ignores_other_keys(shm_daemon: Daemon) -> None:
+async def test_only_keys_with_prefix_are_tracked(shm_daemon: Daemon) -> None:
     async with await Cmap.initialize() as cmap:
         number = await cmap.track_add("example.", ALL | TrackType.PREFIX)
         for arguments in (
@@ -274,7 +274,7 @@ async def test_track_prefix_ignores_other_keys(shm_daemon: Daemon) -> None:
 
 
 @all_backends()
-async def test_cancelled_track_add_leaks_no_tracker(any_shm_daemon: AnyDaemon) -> None:
+async def test_cancelled_track_add_call_does_not_leak(any_shm_daemon: AnyDaemon) -> None:
     """We cancel while the daemon is stopped, so that its response arrives much later.
 
     Each leaked tracker would report the key once.
@@ -325,7 +325,7 @@ async def test_listing_too_many_keys_raises(monkeypatch: pytest.MonkeyPatch) -> 
         assert len(await cmap.keys("quorum.provider")) == 1
 
 
-async def test_keys_survives_concurrent_insert(start_daemon, monkeypatch):
+async def test_concurrent_insert_does_not_affect_listing(start_daemon, monkeypatch):
     with start_daemon(Config()).namespace():
         async with Cmap.initialize() as cmap, Cmap.initialize() as other:
             await cmap.set("example.1.name", "one")

@@ -142,12 +142,12 @@ async def compare(client, batch):
     suppress_health_check=[HealthCheck.function_scoped_fixture], max_examples=settings().max_examples // 2
 )
 @given(data=st.data())
-def test_concurrent_matches_sequential(daemon, client, data):
+def test_concurrency_does_not_change_results(daemon, client, data):
     delayed_operations = st.tuples(st.integers(0, 3), st.one_of(OPERATIONS[client]))
     asyncio.run(compare(client, data.draw(st.lists(delayed_operations, min_size=2, max_size=10))))
 
 
-def test_key_listing_survives_full_request_buffer(daemon):
+def test_keys_are_listed_despite_full_buffer(daemon):
     """The prefix of an iteration survives other requests that fill the request buffer."""
     batch = [(0, ("keys", ("nodelist.",)))] + [(0, (write_and_read, (16000,)))] * 8
     asyncio.run(compare(Cmap, batch))

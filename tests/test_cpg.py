@@ -131,7 +131,7 @@ async def test_groups_match_cpgtool(daemon: Daemon) -> None:
 
 
 @all_backends()
-async def test_groups_spanning_several_batches(any_shm_daemon: AnyDaemon) -> None:
+async def test_long_group_list_is_complete(any_shm_daemon: AnyDaemon) -> None:
     """Each group is listed exactly once."""
     names = {f"group {number}" for number in range(40)}
     async with contextlib.AsyncExitStack() as stack:
@@ -292,7 +292,7 @@ async def test_mcast_before_close_is_delivered(
 
 
 @pytest.mark.parametrize("items", [4, WHOLE // 4 + 1])
-async def test_mcast_measures_buffer_in_bytes(any_shm_daemon, items):
+async def test_array_payload_is_measured_in_bytes(any_shm_daemon, items):
     words = array.array("I", range(items))
     async with member() as cpg:
         await cpg.mcast(words)
@@ -342,7 +342,7 @@ async def test_close_reports_unconfirmed_messages(socket_daemon, monkeypatch):
             await cpg.mcast(b"two")
 
 
-async def test_daemon_death_reports_loss_once(start_daemon):
+async def test_message_loss_is_reported_once_after_crash(start_daemon):
     node = start_daemon(Config())
     with node.namespace():
         unaware, aware, failing = [await Cpg.initialize() for _ in range(3)]

@@ -150,7 +150,7 @@ async def test_cancelled_mcast_is_not_reported_lost(monkeypatch, is_sent):
         await cpg.mcast(b"a")
 
 
-def test_late_refusal_is_not_reported_as_loss():
+def test_refused_message_is_not_reported_as_lost():
     """A thread may learn that its message was refused after another thread's message has come back."""
     echoes = Echoes()
     refused = echoes.expect(b"a")
@@ -185,7 +185,7 @@ async def test_finalize_keeps_fragmented_message_intact(dropping):
             assert await next_message(receiver) == message
 
 
-async def test_reader_sees_no_gaps_during_finalize():
+async def test_reader_skips_no_message_during_finalize():
     """`finalize` discards events, so another task must not get any later ones."""
     received = []
 
@@ -259,7 +259,7 @@ async def test_group_name_may_be_userstring():
 
 
 @pytest.mark.parametrize("leave", [False, True])
-async def test_finalize_does_not_need_simulated_clock(leave):
+async def test_finalize_does_not_hang_in_simulator(leave):
     """A test may end while the simulator is holding messages back, and nothing advances its clock."""
     with fail_after(DEADLINE):
         async with (
@@ -342,7 +342,7 @@ async def test_exception_skips_wait_for_delivery(held):
 
 
 @pytest.mark.parametrize("size", [1, 10_000])
-async def test_raw_event_reads_do_not_block_finalize(size):
+async def test_finalize_returns_after_raw_event_is_read(size):
     """The handle must not wait for events that the program has taken from `Cpg.connection`."""
     async with simulated_member() as cpg:
         await cpg.connection.next_event()

@@ -46,7 +46,7 @@ def test_codes_match_c_header(corotypes: str) -> None:
 
 
 @pytest.mark.parametrize("code", FAILURES, ids=lambda code: code.name)
-def test_one_exported_class_per_code(code: CsErrorCode) -> None:
+def test_each_code_has_one_exception_class(code: CsErrorCode) -> None:
     classes = [cls for cls in CsError.__subclasses__() if cls.__module__ == CsError.__module__]
     classes = [cls for cls in classes if cls.code is code]
     assert classes == [ERROR_CLASSES[code]]
@@ -55,7 +55,7 @@ def test_one_exported_class_per_code(code: CsErrorCode) -> None:
 
 
 @pytest.mark.parametrize("code", FAILURES, ids=lambda code: code.name)
-def test_error_from_code_sets_class_and_message(code: CsErrorCode) -> None:
+def test_code_is_converted_to_exception(code: CsErrorCode) -> None:
     error = error_from_code(int(code), "what to do")
     assert type(error) is ERROR_CLASSES[code]
     assert (error.code, str(error)) == (code, "what to do")
@@ -63,7 +63,7 @@ def test_error_from_code_sets_class_and_message(code: CsErrorCode) -> None:
 
 
 @pytest.mark.parametrize("number", [0, 1, 29, 31, 99, 101, -1, 1 << 30])
-def test_invalid_code_is_message_error(number: int) -> None:
+def test_invalid_code_becomes_message_error(number: int) -> None:
     error = error_from_code(number)
     assert isinstance(error, MessageError)
     assert error.field == "error"
@@ -86,7 +86,7 @@ def test_application_can_subclass_errors() -> None:
     assert type(error_from_code(CsErrorCode.TRY_AGAIN)) is votequorum_ipc.TryAgain
 
 
-def test_message_error_field_attribute() -> None:
+def test_message_error_includes_field_name() -> None:
     error = MessageError("too long", field="getinfo response.size")
     assert (error.field, str(error)) == ("getinfo response.size", "getinfo response.size: too long")
     assert not error.is_answer
@@ -99,13 +99,14 @@ def test_errno_conversion_matches_c_library(common: ctypes.CDLL, number: int) ->
     assert error_from_errno(number).code == common.qb_to_cs_error(-number), errno.errorcode.get(number)
 
 
-def test_codes_cover_cs_strerror(common: ctypes.CDLL) -> None:
+def test_all_c_library_codes_are_defined(common: ctypes.CDLL) -> None:
+    """Every code that `cs_strerror` can name is a member of `CsErrorCode`."""
     unknown = common.cs_strerror(-1)
     named = {number for number in range(1, 200) if common.cs_strerror(number) != unknown}
     assert named <= {int(code) for code in CsErrorCode}
 
 
-def test_subclass_name_supplies_default_code():
+def test_code_is_inferred_from_subclass_name():
     """The name only supplies a code that is neither declared nor inherited."""
 
     class NotExist(CsError):

@@ -216,7 +216,7 @@ async def test_each_event_reaches_one_consumer(tracked: tuple[Votequorum, list[o
 
 
 @all_backends()
-async def test_fileno_readable_only_with_events(
+async def test_fileno_is_readable_until_drained(
     tracked: tuple[Votequorum, list[object]],
 ) -> None:
     handle, called = tracked
@@ -235,9 +235,10 @@ async def test_fileno_readable_only_with_events(
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_fileno_wakes_on_later_event(
+async def test_new_event_makes_fileno_readable(
     tracked: tuple[Votequorum, list[object]],
 ) -> None:
+    """A task that is already waiting on the file descriptor is woken."""
     handle, called = tracked
     async with task_group() as group:
 
@@ -262,7 +263,7 @@ async def test_context_is_preserved(any_daemon: AnyDaemon) -> None:
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_dispatch_races_with_finalize(any_shm_daemon):
+async def test_dispatch_returns_if_handle_is_finalized(any_shm_daemon):
     """`dispatch` returns normally if the handle is finalized at its first checkpoint."""
 
     async def dispatch():

@@ -16,7 +16,7 @@ ROOT = Path(votequorum_ipc.__file__).parent
 
 
 @pytest.mark.parametrize("package", [votequorum_ipc, types])
-def test_exports_are_plain_attributes(package):
+def test_exports_are_not_loaded_lazily(package):
     assert set(package.__all__) <= set(vars(package))
 
 
@@ -27,7 +27,7 @@ def test_method_type_hints_resolve(client):
             assert "return" in typing.get_type_hints(method), name
 
 
-def test_value_type_hints_resolve():
+def test_type_hints_of_data_classes_resolve():
     for name, value in inspect.getmembers(types, inspect.isclass):
         assert set(typing.get_type_hints(value)) >= set(inspect.get_annotations(value)), name
 

@@ -89,7 +89,7 @@ print("done")
 
 
 @pytest.mark.parametrize("backend", PROGRAMS)
-def test_calls_import_nothing(backend):
+def test_api_calls_do_not_import_modules(backend):
     with simulated_cluster_in_thread(nodes=3, device=DeviceConfig(votes=1)) as cluster:
         command = [sys.executable, "-c", PROGRAMS[backend], cluster.address(1)]
         result = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE, check=False)

@@ -62,7 +62,9 @@ async def test_v2_daemon_gets_no_v3_requests(start_daemon):
             assert await cmap.get("totem.version") == 2
 
 
-async def test_v2_reload_response_rejected_from_v3(start_daemon, shm_daemon, monkeypatch):
+async def test_old_reload_response_id_requires_v2(start_daemon, shm_daemon, monkeypatch):
+    """A reload response with id 15 is accepted from corosync 2, but not from corosync 3."""
+
     async def respond_with_id_15(*args, **kwargs):
         return struct.pack("=i4xi4xi4x", 15, 24, 1)
 
@@ -76,14 +78,15 @@ async def test_v2_reload_response_rejected_from_v3(start_daemon, shm_daemon, mon
             await cfg.reload_config()
 
 
-async def test_version_check_ignores_other_daemon(start_daemon, shm_daemon):
+async def test_version_is_that_of_connected_daemon(start_daemon, shm_daemon):
     """Another daemon at the same address is not mistaken for the connected one."""
     async with Cfg.initialize() as cfg:
         with start_daemon(PosingAsVersion2()).namespace():
             assert (await cfg.node_status_get(1)).nodeid == 1
 
 
-async def test_connected_socket_works_without_cmap(shm_daemon):
+async def test_existing_socket_does_not_need_cmap(shm_daemon):
+    """A client that is given a connected socket has no address at which to check the version."""
     async with Quorum.initialize(address=shm_daemon.connect("quorum")) as quorum:
         assert await quorum.getquorate()
 
@@ -119,7 +122,7 @@ def handshakes(monkeypatch):
     return services
 
 
-async def test_cfg_calls_open_no_connection(shm_daemon, handshakes):
+async def test_cfg_calls_do_not_open_connections(shm_daemon, handshakes):
     with assert_no_leaks():
         cfg = await Cfg.initialize()
         async with trio.open_nursery() as nursery:

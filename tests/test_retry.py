@@ -76,13 +76,14 @@ async def test_other_errors_are_not_retried(autojump_clock: trio.testing.MockClo
     assert len(busy.calls) == 3
 
 
-async def test_cancel_during_backoff(autojump_clock: trio.testing.MockClock) -> None:
+async def test_backoff_can_be_cancelled(autojump_clock: trio.testing.MockClock) -> None:
     with trio.move_on_after(5) as scope:
         await retry(Busy(10**6), "", deadline=float("inf"))
     assert scope.cancelled_caught
 
 
-async def test_flow_control_needs_explicit_retry(daemon: Daemon) -> None:
+async def test_flow_control_raises_try_again(daemon: Daemon) -> None:
+    """Plain calls are not retried; `retry` succeeds once flow control ends."""
     async with await Votequorum.initialize() as handle:
         set_flow_control(daemon, 1)
         with pytest.raises(TryAgain):

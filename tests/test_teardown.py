@@ -37,7 +37,7 @@ def killable_daemon(request: pytest.FixtureRequest, start_daemon: StartDaemon) -
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_daemon_kill_fails_all_waiters(killable_daemon: Daemon) -> None:
+async def test_pending_calls_fail_if_daemon_dies(killable_daemon: Daemon) -> None:
     """Every task gets `Library`, and the client removes the dead daemon's files."""
     with assert_no_leaks():
         with killable_daemon.namespace():
@@ -93,10 +93,13 @@ async def test_clean_daemon_stop_leaves_no_files(killable_daemon: Daemon) -> Non
 
 
 @all_backends()
-async def test_hung_daemon_cleanup_matches_c_library(
+async def test_finalize_cleans_up_like_c_library(
     killable_daemon: Daemon,
 ) -> None:
-    """With shared memory, the files remain until the daemon removes them. With sockets, nothing remains."""
+    """Both clients leave the same number of connections in the file system if the daemon is hung.
+
+    With shared memory, the files remain until the daemon removes them. With sockets, nothing remains.
+    """
     with killable_daemon.namespace():
         theirs, ours = CVotequorum(), await Votequorum.initialize()
     with killable_daemon.frozen():
@@ -109,7 +112,7 @@ async def test_hung_daemon_cleanup_matches_c_library(
 
 
 @pytest.mark.parametrize("backend_name", RUNNERS)
-def test_leaked_handle_freed_if_warning_raises(
+def test_leak_is_freed_when_warnings_are_errors(
     killable_daemon: Daemon, monkeypatch: pytest.MonkeyPatch, backend_name: str
 ) -> None:
     complaints: list[object] = []
@@ -128,7 +131,8 @@ def test_leaked_handle_freed_if_warning_raises(
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_finalize_fails_waiters_with_bad_handle(killable_daemon: Daemon) -> None:
+async def test_finalize_aborts_pending_calls(killable_daemon: Daemon) -> None:
+    """Each pending call raises `BadHandle`."""
     with assert_no_leaks():
         with killable_daemon.namespace():
             handle = await Votequorum.initialize()

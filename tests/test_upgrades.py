@@ -80,7 +80,7 @@ def upgraded(directory: Path, *arguments: str) -> Iterator[Program]:
 
 
 @pytest.mark.parametrize("program", PROGRAMS)
-def test_program_survives_upgrade(program: str, tmp_path: Path) -> None:
+def test_program_keeps_running_after_upgrade(program: str, tmp_path: Path) -> None:
     before, after, without, with_quorum = PROGRAMS[program]
     with simulated_cluster_in_thread(nodes=3) as cluster:
         address = cluster.address(1)
@@ -122,7 +122,7 @@ def test_exporter_reconnects_after_upgrade(tmp_path: Path) -> None:
                 cluster.up(1)
 
 
-def test_supervisor_notifies_after_upgrade(tmp_path: Path) -> None:
+def test_supervisor_reports_stop_after_upgrade(tmp_path: Path) -> None:
     """If `run` is killed, its supervisor notifies the other nodes that the command has stopped."""
     run = ["-m", "votequorum_ipc", "run", "--lock", "web", "--stop-within", "1"]
     with simulated_cluster_in_thread(nodes=3) as cluster:

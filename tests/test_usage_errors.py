@@ -60,7 +60,7 @@ async def test_misplaced_arguments_are_reported(shm_daemon: Daemon) -> None:
 
 
 @all_backends()
-async def test_events_before_trackstart_warns(shm_daemon: Daemon) -> None:
+async def test_iterating_before_trackstart_warns(shm_daemon: Daemon) -> None:
     async with await Votequorum.initialize() as handle:
         with (
             pytest.warns(UserWarning, match="no events are sent before trackstart"),
@@ -100,7 +100,9 @@ async def test_concurrent_iteration_warns_once(simulated_corosync):
 
 
 @all_backends()
-async def test_c_style_callback_gets_hint(simulated_corosync):
+async def test_wrong_callback_signature_is_explained(simulated_corosync):
+    """A callback with the C API's arguments raises a `TypeError` with an explanatory note."""
+
     def quorum_changed(handle, context, quorate, node_list):
         pytest.fail("it cannot be called")
 
@@ -112,7 +114,9 @@ async def test_c_style_callback_gets_hint(simulated_corosync):
 
 
 @all_backends()
-async def test_relative_deadline_suggests_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_past_deadline_error_suggests_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A deadline in the past was probably meant as a duration."""
+
     async def busy() -> None:
         raise TryAgain("busy")
 

@@ -83,7 +83,7 @@ def test_close_succeeds_with_zero_timeout(any_shm_daemon, method):
     vq.close(timeout=0)
 
 
-def test_pending_register_does_not_delay_finalize(any_daemon):
+def test_finalize_does_not_wait_for_registration(any_daemon):
     """A hung daemon and a pending registration don't delay `finalize`."""
     vq = blocking.Votequorum.initialize()
     with any_daemon.frozen():
@@ -156,7 +156,7 @@ async def test_invalid_device_name_is_not_sent(
                 await call
 
 
-async def test_extra_info_limit_counts_bytes(any_shm_daemon):
+async def test_extra_info_size_is_measured_in_bytes(any_shm_daemon):
     async with Votequorum.initialize() as vq:
         with pytest.raises(InvalidParam, match="at most 4096 bytes, got 4100"):
             await vq.qdevice_set_extra_info(memoryview(bytes(4100)).cast("I"))
@@ -191,7 +191,7 @@ async def test_unknown_event_raises():
                 await vq.next_event()
 
 
-def test_fileno_readable_after_dispatch_timeout(any_daemon, blocking_clock):
+def test_fileno_stays_readable_after_timeout(any_daemon, blocking_clock):
     """The event that `dispatch` had no time for keeps the file descriptor readable."""
 
     def outlast_timeout(_):
@@ -206,7 +206,7 @@ def test_fileno_readable_after_dispatch_timeout(any_daemon, blocking_clock):
 
 
 @all_backends()
-async def test_dispatch_uses_next_event(any_daemon):
+async def test_dispatch_calls_overridden_next_event(any_daemon):
     class Logging(Votequorum):
         async def next_event(self):
             logged.append(await super().next_event())
@@ -289,7 +289,8 @@ def test_timeout_messages_describe_failed_call():
         assert "usable" not in str(raised.value)
 
 
-async def test_plain_with_suggests_blocking_client(any_shm_daemon):
+async def test_sync_with_statement_raises_type_error(any_shm_daemon):
+    """The message suggests the blocking client or `async with`."""
     with pytest.raises(TypeError, match=r"votequorum_ipc\.blocking"), Votequorum.initialize():
         pass
     async with Votequorum.initialize() as vq:
@@ -297,7 +298,7 @@ async def test_plain_with_suggests_blocking_client(any_shm_daemon):
             pass
 
 
-def test_blocking_retry_repeats_after_try_again(any_shm_daemon):
+def test_blocking_call_can_be_retried(any_shm_daemon):
     refusals = [TryAgain("busy")] * 2
 
     def getinfo(nodeid):

@@ -100,13 +100,15 @@ EXAMPLES = re.findall(r"```python\n(.*?)```", (ROOT / "docs" / "simulator.md").r
         pytest.param([SYNCHRONOUS, "\n".join(EXAMPLES[:2]), EXAMPLES[2]], (), id="no plugin"),
     ],
 )
-def test_fixtures_work_with_each_runner(tmp_path: Path, tests: list[str], options: tuple[str, ...]) -> None:
+def test_fixtures_support_sync_and_async_tests(
+    tmp_path: Path, tests: list[str], options: tuple[str, ...]
+) -> None:
     """The documented examples run too, with pytest-trio and without any async plugin."""
     output = run(tmp_path, tests, *options)
     assert f"{len(tests)} passed" in output, output
 
 
-def test_asyncio_needs_cluster_in_thread(tmp_path: Path) -> None:
+def test_trio_fixture_fails_under_asyncio(tmp_path: Path) -> None:
     """The trio fixture fails under asyncio, and its error message names the alternative."""
     output = run(tmp_path, [THREAD, OWN_LOOP], *PYTEST_ASYNCIO)
     assert "1 failed, 1 passed" in output, output

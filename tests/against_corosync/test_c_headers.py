@@ -143,7 +143,7 @@ def test_unknown_flags_are_not_cached(flags: type[OpenFlag]) -> None:
     assert len(flags._value2member_map_) - remembered <= len(flags)
 
 
-async def test_unknown_track_flags_leak_no_memory() -> None:
+async def test_simulator_does_not_cache_unknown_flags() -> None:
     """A client that keeps sending new flag values must not grow the simulator's memory."""
     async with simulated_cluster(1) as cluster, await Votequorum.initialize(address=cluster.address(1)) as vq:
         await vq.trackstart(flags=TrackFlags.CURRENT)
@@ -157,7 +157,7 @@ async def test_unknown_track_flags_leak_no_memory() -> None:
 @pytest.mark.parametrize(
     "value", [NodeState(0), NodeState(99), NodeState.MEMBER, InfoFlags(2 | 1 << 20), TrackFlags(9)], ids=repr
 )
-def test_unknown_values_copy_and_pickle(value: NodeState | OpenFlag) -> None:
+def test_unknown_enum_values_are_picklable(value: NodeState | OpenFlag) -> None:
     """On unpickling, Python 3.11.2 looks a member up by its name."""
     copies = [copy.copy(value), copy.deepcopy(value), pickle.loads(pickle.dumps(value))]
     assert [(type(twin), twin) for twin in copies] == [(type(value), value)] * 3

@@ -134,7 +134,8 @@ async def test_vote_changes_visible_to_c_client(
 
 
 @all_backends()
-async def test_extra_info_unsupported_up_to_3_1_10(both: tuple[Votequorum, CVotequorum]) -> None:
+async def test_extra_info_raises_on_old_corosync(both: tuple[Votequorum, CVotequorum]) -> None:
+    """corosync 3.1.10 and older don't have the extra info calls."""
     ours, _ = both
     if knows_extra_info():
         pytest.skip("this corosync knows the calls")
@@ -261,7 +262,7 @@ async def test_cmap_matches_libcmap(daemon: Daemon) -> None:
 
 
 @all_backends()
-async def test_cmap_get_long_value(daemon: Daemon) -> None:
+async def test_long_cmap_value_is_read_in_full(daemon: Daemon) -> None:
     """The value is longer than the buffer of the first request."""
     value = "v" * 4000
     with CMap() as theirs:

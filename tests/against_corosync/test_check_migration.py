@@ -294,7 +294,7 @@ QUICK = "udpu address of one node"
 @pytest.mark.parametrize(
     "name", [name if name == QUICK else pytest.param(name, marks=pytest.mark.thorough) for name in SCENARIOS]
 )
-def test_real_cluster_follows_plan(name, operator):
+def test_migration_plan_is_valid_on_real_nodes(name, operator):
     old, new, actions = SCENARIOS[name]
     plan = plan_migration(*(parse_corosync_conf(file.render("/state")) for file in (old, new)))
     assert plan.not_checked == ()

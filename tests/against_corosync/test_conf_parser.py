@@ -51,13 +51,14 @@ def corosync(real_corosync: None, tmp_path_factory: pytest.TempPathFactory) -> I
 
 
 @pytest.mark.parametrize("file", range(len(FILES)))
-def test_unedited_files_match_corosync(file: int, corosync: RealParser) -> None:
+def test_sample_files_are_parsed_like_corosync(file: int, corosync: RealParser) -> None:
     content = edited(file, [])
     assert not corosync.read(content).refusal
     check(content, corosync)
 
 
-def test_node_with_derived_id_0_never_joins(corosync: RealParser) -> None:
+def test_node_with_zero_address_is_absent(corosync: RealParser) -> None:
+    """The node id derived from 0.0.0.0 is 0, so the node never joins."""
     content = edited(1, []).replace(b"ring0_addr: 10.77.0.2", b"ring0_addr: 0.0.0.0")
     assert len(parse_corosync_conf(content).absent) == 1
     check(content, corosync)
@@ -81,7 +82,7 @@ def test_token_timeout_wraps_at_32_bits(timers: list[str], corosync: RealParser)
 
 @settings(max_examples=20, derandomize=True)
 @given(files)
-def test_edited_files_match_corosync(corosync: RealParser, content: bytes) -> None:
+def test_fuzzed_files_are_parsed_like_corosync(corosync: RealParser, content: bytes) -> None:
     check(content, corosync)
 
 
@@ -89,7 +90,7 @@ def test_edited_files_match_corosync(corosync: RealParser, content: bytes) -> No
 @pytest.mark.timeout(1800)
 @settings(max_examples=1000)
 @given(files)
-def test_many_edited_files_match_corosync(corosync: RealParser, content: bytes) -> None:
+def test_long_parser_fuzz_run_matches_corosync(corosync: RealParser, content: bytes) -> None:
     check(content, corosync)
 
 

@@ -67,7 +67,8 @@ def wait_for_output(daemon: Daemon, text: str) -> str:
     return eventually(look, otherwise=lambda: f"{text!r} in {quorumtool(daemon)}")
 
 
-def test_quorumtool_matches_when_voting(node: Daemon) -> None:
+def test_voting_device_matches_corosync_qdevice(node: Daemon) -> None:
+    """corosync-quorumtool prints the same output for both devices."""
     without = quorumtool(node)
     theirs = start(node, ["corosync-qdevice", "-f"])
     voting = wait_for_output(node, QUORATE)
@@ -80,7 +81,7 @@ def test_quorumtool_matches_when_voting(node: Daemon) -> None:
     assert wait_for_output(node, "Activity blocked") == without
 
 
-def test_quorumtool_matches_when_not_voting(node: Daemon) -> None:
+def test_nonvoting_device_matches_corosync_qdevice(node: Daemon) -> None:
     """A device without its arbitrator, and a device whose command fails."""
     node.run(["sh", "-c", "exec ip link set lo down"], check=True)
     theirs = start(node, ["corosync-qdevice", "-f"])
@@ -128,7 +129,7 @@ async def test_device_refused_if_corosync_qdevice_runs(node: Daemon) -> None:
     terminate(theirs)
 
 
-async def test_model_net_does_not_prevent_takeover(node: Daemon) -> None:
+async def test_leftover_registration_can_be_reused(node: Daemon) -> None:
     """Neither `model: net`, nor the name, nor an existing registration implies corosync-qdevice."""
     with node.namespace():
         async with QuorumDevice("Qdevice", leave_registered=True) as device:

@@ -170,7 +170,7 @@ async def compare_settled(real: Daemon, ours: Host, *commands: Argv) -> None:
     ],
     ids=["plain", "two_node", "tie_breaker", "last_man_standing", "device"],
 )
-async def test_single_node_output_matches(
+async def test_simulated_node_matches_corosync(
     start_daemon: StartDaemon, host: Host, config: Config, transport: Transport
 ) -> None:
     """The output is compared before and after each change to the votes."""
@@ -185,9 +185,10 @@ async def test_single_node_output_matches(
 
 
 @each_transport
-async def test_cmap_writes_and_reload_match(
+async def test_simulated_cmap_changes_match_corosync(
     start_daemon: StartDaemon, host: Host, transport: Transport
 ) -> None:
+    """The tools print the same output for key writes and for a reload."""
     config = Config(transport=transport)
     real = start_daemon(config)
     async with served(as_model(config), transport):
@@ -205,7 +206,7 @@ async def test_cfgtool_shuts_down_node(start_daemon: StartDaemon, host: Host, tr
 
 
 @each_transport
-async def test_qdevice_lifecycle_output_matches(
+async def test_simulated_qdevice_matches_corosync(
     start_daemon: StartDaemon, host: Host, transport: Transport
 ) -> None:
     config = Config(device=Device(votes=1), transport=transport)
@@ -237,7 +238,7 @@ async def test_qdevice_lifecycle_output_matches(
 
 
 @each_transport
-async def test_partition_and_heal_output_matches(
+async def test_simulated_partition_matches_corosync(
     start_cluster: StartCluster, host: Host, transport: Transport
 ) -> None:
     real = start_cluster(Config(nodes=(Node(1), Node(2), Node(3, votes=2)), transport=transport, knet=True))
@@ -367,7 +368,7 @@ async def test_cmapctl_tracks_changes(host: Host) -> None:
     ids=["nobody", "uid", "gid", "others"],
 )
 @pytest.mark.real_root
-async def test_other_user_needs_listed_uid_or_gid(
+async def test_only_listed_uid_or_gid_can_connect(
     host: Host, transport: Transport, access: AccessRule, allowed: bool
 ) -> None:
     """Another user may connect only if the configuration lists its uid or gid."""

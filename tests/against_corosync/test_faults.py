@@ -104,7 +104,7 @@ async def tracking(subject, node):
     return quorum
 
 
-async def test_paused_daemon_hangs_and_rejoins(open_subject):
+async def test_paused_node_is_dropped_until_resumed(open_subject):
     """A paused daemon does not respond, and its peers drop it until it resumes."""
     async with (
         open_subject(THREE) as subject,
@@ -245,7 +245,7 @@ TOTEM_SECTIONS = {
 
 
 @pytest.mark.parametrize("totem", TOTEM_SECTIONS.values(), ids=TOTEM_SECTIONS)
-async def test_runtime_totem_keys_match(start_daemon, tmp_path, totem):
+async def test_totem_keys_match_corosync(start_daemon, tmp_path, totem):
     nodes = tuple(Node(nodeid, address=f"127.0.0.{nodeid}") for nodeid in (1, 2, 3, 4))
     config = Config(nodes=nodes, knet=True, totem=totem)
 
@@ -264,7 +264,7 @@ async def test_runtime_totem_keys_match(start_daemon, tmp_path, totem):
     assert simulated == expected
 
 
-async def test_runtime_totem_keys_follow_writes(start_daemon, tmp_path):
+async def test_totem_keys_are_updated_after_cmap_write(start_daemon, tmp_path):
     nodes = tuple(Node(nodeid, address=f"127.0.0.{nodeid}") for nodeid in (1, 2, 3))
     config = Config(nodes=nodes, knet=True, totem={"token": 4000})
 
@@ -298,7 +298,7 @@ async def test_runtime_totem_keys_follow_writes(start_daemon, tmp_path):
     assert simulated == expected
 
 
-async def test_link_totals_include_heartbeats(open_subject):
+async def test_heartbeats_are_counted_in_link_stats(open_subject):
     async with (
         open_subject(Config(nodes=(Node(1), Node(2)), knet=True)) as subject,
         await subject.open(Cmap, 1, map="stats") as stats,

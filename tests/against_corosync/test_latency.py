@@ -96,7 +96,7 @@ async def test_device_name_change_is_delayed(
         await until_device_name(handle, after)
 
 
-async def test_concurrent_register_gets_try_again(clock: object, daemon: Daemon | None) -> None:
+async def test_second_registration_returns_try_again(clock: object, daemon: Daemon | None) -> None:
     """The registration that has to wait for the cluster gets its response last."""
     answers = await send_batch(*(wire.QDEVICE_REGISTER.encode(name=name) for name in ("one", "two")))
     errors = [wire.STATUS_RESPONSE.decode(answer).error for answer in answers]

@@ -109,7 +109,8 @@ async def until_membership(told: dict[int, EventLog], nodeids: tuple[int, ...]) 
     return membership[0]
 
 
-async def test_partition_and_heal_notify_all_nodes(cluster3: Cluster) -> None:
+async def test_all_nodes_are_notified_of_partition(cluster3: Cluster) -> None:
+    """Every node is also notified when the partition heals."""
     async with on_every_node(cluster3) as handles, trio.open_nursery() as nursery:
         told = {nodeid: EventLog() for nodeid in ALL}
         for nodeid, handle in handles.items():
@@ -143,7 +144,7 @@ async def test_partition_and_heal_notify_all_nodes(cluster3: Cluster) -> None:
         nursery.cancel_scope.cancel()
 
 
-async def test_events_list_left_and_joined_nodes(cluster3: Cluster) -> None:
+async def test_joins_and_leaves_are_reported(cluster3: Cluster) -> None:
     with cluster3[1].namespace():
         quorum = await Quorum.initialize()
     async with quorum:

@@ -139,7 +139,8 @@ def test_wrong_handshake_id_closes_socket(shm_daemon: Daemon) -> None:
         assert response is None
 
 
-def test_connection_directory_name_and_modes(shm_daemon: Daemon) -> None:
+def test_shm_directory_is_not_world_readable(shm_daemon: Daemon) -> None:
+    """The directory is named after the daemon's pid. Its mode is 0770, and its files have 0600."""
     with opened(shm_daemon) as (_, directory):
         assert directory.name.startswith(f"qb-{shm_daemon.pid}-")
         assert directory.stat().st_mode & 0o7777 == 0o770
@@ -162,7 +163,7 @@ def test_c_client_truncates_ring_headers(shm_daemon: Daemon) -> None:
         assert sizes == {"request": whole, "response": cut, "event": cut}
 
 
-def test_doorbell_is_sent_only_for_events(shm_daemon: Daemon) -> None:
+def test_only_events_send_a_notification_byte(shm_daemon: Daemon) -> None:
     with RawConnection(shm_daemon) as bare:
         bare.socket.setblocking(False)
         bare.send(GETINFO)
@@ -176,7 +177,7 @@ def test_doorbell_is_sent_only_for_events(shm_daemon: Daemon) -> None:
         assert len(bare.socket.recv(100)) == 2
 
 
-def test_missing_doorbell_blocks_daemon(start_daemon: StartDaemon) -> None:
+def test_daemon_hangs_without_notification_byte(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config())
     with RawConnection(daemon) as bare, RawConnection(daemon) as other:
         bare.send(GETINFO, doorbell=False)
@@ -191,7 +192,7 @@ def test_missing_doorbell_blocks_daemon(start_daemon: StartDaemon) -> None:
         assert reply_error(other.answer()) == CS_OK
 
 
-def test_spurious_doorbell_is_ignored(shm_daemon: Daemon) -> None:
+def test_extra_notification_byte_is_ignored(shm_daemon: Daemon) -> None:
     with RawConnection(shm_daemon) as bare:
         bare.ring_doorbell()
         bare.send(GETINFO)
@@ -262,7 +263,7 @@ def test_disconnect_request_closes_connection(shm_daemon: Daemon) -> None:
 # --- sockets ---
 
 
-def test_control_file_counts_unread_messages(socket_daemon: Daemon) -> None:
+def test_unread_events_are_counted_in_control_file(socket_daemon: Daemon) -> None:
     with opened(socket_daemon) as (client, directory):
         path = directory / "qb-control-votequorum"
 
@@ -379,7 +380,7 @@ def test_unconfigured_device_has_no_votes(start_daemon: StartDaemon) -> None:
         assert (info["qdevice_votes"], info["total_votes"]) == (0, 1)
 
 
-def test_setvotes_node_0_sets_device_votes(start_daemon: StartDaemon) -> None:
+def test_setvotes_treats_node_0_as_the_device(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(device=Device(votes=1)))
     with opened(daemon) as (client, _):
         assert client.qdevice_register(b"device") == CS_OK
@@ -401,7 +402,8 @@ def test_quorum_is_truncated_to_8_bits(start_daemon: StartDaemon) -> None:
         eventually(lambda: client.getinfo()[1]["quorum"] == quorum, otherwise=f"the quorum is {quorum}")
 
 
-def test_setvotes_needs_enough_votes_for_quorum(start_daemon: StartDaemon) -> None:
+def test_setvotes_rejects_too_few_votes(start_daemon: StartDaemon) -> None:
+    """The new votes must be enough for quorum."""
     daemon = start_daemon(Config(quorum={"expected_votes": 3}))
     with opened(daemon) as (client, _):
         assert client.setvotes(1, 1) == CsErrorCode.INVALID_PARAM
@@ -416,7 +418,7 @@ def test_setexpected_notifies_even_if_unchanged(start_daemon: StartDaemon) -> No
             assert eventually(client.take) == [("expectedvotes", 7, 1)]
 
 
-def test_quorum_events_without_provider(start_daemon: StartDaemon) -> None:
+def test_node_without_provider_reports_quorate(start_daemon: StartDaemon) -> None:
     """Only the nodelist notification lists members."""
     daemon = start_daemon(Config(provider=None))
     with daemon.namespace(), CQuorum(model=0) as model0, CQuorum(model=1) as model1:
@@ -440,7 +442,7 @@ def test_cmap_keys_iterate_in_byte_order(start_daemon: StartDaemon) -> None:
 
 
 @pytest.mark.skipif(sys.byteorder == "big", reason="the value of a sem_t is its second word there")
-def test_sem_post_overflows_into_flow_control() -> None:
+def test_sem_post_overflow_enables_flow_control() -> None:
     """sem_post() on a count of -1 overflows into the next word, the flow control level."""
     sent_and_level = ctypes.create_string_buffer(struct.pack("=ii", -1, 0), SEM_T_SIZE)
     assert ctypes.CDLL(None).sem_post(sent_and_level) == 0

@@ -191,7 +191,7 @@ async def test_lease_failover_has_no_split_brain(
 # --- whose vote counts ---
 
 
-async def test_side_with_vote_stays_quorate(pair: Cluster) -> None:
+async def test_partition_with_device_stays_quorate(pair: Cluster) -> None:
     async with watch(*pair) as (one, two), devices(pair[1], vote=lambda _: yes):
         info = await one.until_flags(CAST)
         assert (info.node_expected_votes, info.quorum) == (3, 2)
@@ -322,7 +322,7 @@ async def test_silent_device_vote_expires(start_daemon: StartDaemon, how: str) -
                 await one.until_flags(ALIVE | CAST)
 
 
-async def test_withdrawn_vote_keeps_device_alive(single: Daemon) -> None:
+async def test_device_stays_alive_when_voting_no(single: Daemon) -> None:
     answers = [True]
 
     async def vote(_: View) -> bool:
@@ -339,7 +339,7 @@ async def test_withdrawn_vote_keeps_device_alive(single: Daemon) -> None:
     assert log_times(single, "lost contact") == []
 
 
-async def test_leave_registered_keeps_vote_on_cancel(single: Daemon) -> None:
+async def test_leave_registered_option_keeps_the_vote(single: Daemon) -> None:
     """Cancellation withdraws the vote, unless `leave_registered` is set."""
     async with watch(single) as (one,):
         async with devices(single, vote=lambda _: yes):
@@ -417,7 +417,7 @@ async def test_corosync_rejects_stale_ring_id(pair: Cluster) -> None:
         await voter.cast(False)
 
 
-async def test_vote_follows_each_ring_change(pair: Cluster) -> None:
+async def test_device_votes_again_in_each_new_ring(pair: Cluster) -> None:
     rings: set[RingId | None] = set()
 
     def report(ballot: Ballot) -> None:
@@ -518,7 +518,7 @@ async def test_conflicting_device_name_raises(single: Daemon) -> None:
                 await cast_in_time(device)
 
 
-async def test_stale_name_blocks_other_devices(
+async def test_stale_device_name_prevents_registration(
     pair: Cluster,
 ) -> None:
     """The name blocks other devices until a device with that name registers and unregisters."""
@@ -631,7 +631,7 @@ async def test_access_error_shows_conflicting_setting(start_daemon: StartDaemon,
 
 
 @pytest.mark.usefixtures("long_cmap_timeout")
-async def test_options_set_by_reload_still_allow_device(
+async def test_device_ignores_conflicts_added_by_reload(
     start_daemon: StartDaemon,
 ) -> None:
     """votequorum reads these modes only when it starts."""
@@ -666,7 +666,7 @@ async def test_tie_breaker_is_disabled_with_odd_votes(
 
 
 @pytest.mark.parametrize("number", [1, 2, 2**31, 2**32 - 1])
-async def test_nonzero_cast_vote_is_true(single: Daemon, number: int) -> None:
+async def test_any_nonzero_value_casts_the_vote(single: Daemon, number: int) -> None:
     """As in C, any value other than 0 casts the vote."""
     async with watch(single) as (one,):
         with single.namespace():

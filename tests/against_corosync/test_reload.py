@@ -100,7 +100,7 @@ async def test_reload_matches_corosync(
             assert await look(device) == expected[number], f"after {number} reloads"
 
 
-async def test_status_advises_restart_after_id_change(
+async def test_restart_is_suggested_if_node_id_changes(
     start_daemon: StartDaemon,
 ) -> None:
     daemon = start_daemon(PLAIN)
@@ -112,7 +112,7 @@ async def test_status_advises_restart_after_id_change(
     assert "restart corosync on node3" in why_not_quorate(status)
 
 
-async def test_no_provider_matches_corosync(start_daemon: StartDaemon, host: Host) -> None:
+async def test_node_without_provider_matches_corosync(start_daemon: StartDaemon, host: Host) -> None:
     """Without a provider, the quorum type is FREE and the votequorum service is absent."""
     config = Config(nodes=PAIR, provider=None)
 

@@ -13,13 +13,13 @@ from bench.table import ROWS, table, write_into_page
 from harness.host import ROOT
 
 
-def test_ratio_is_computed_per_round() -> None:
+def test_ratios_are_computed_per_repetition() -> None:
     rounds = {"ours": [10.0, 400.0, 30.0], "C": [20.0, 100.0, 30.0], "tool": [20_000.0, 20_000.0, 20_000.0]}
     line = table([(ROWS[0], rounds)], "machine").splitlines()[2]
     assert line == "| `getinfo`, blocking | 30 µs |  | 30 µs (1.00x) | 20 ms (667x) |"
 
 
-def test_round_order_alternates() -> None:
+def test_benchmarks_run_in_alternating_order() -> None:
     """The first round is a warm-up, and its results are discarded."""
     log: list[str] = []
 
@@ -32,7 +32,7 @@ def test_round_order_alternates() -> None:
     assert given == {"ours": [4, 5], "C": [3, 6]}
 
 
-def test_write_replaces_only_table(tmp_path: Path) -> None:
+def test_text_around_the_table_is_preserved(tmp_path: Path) -> None:
     page = tmp_path / "page.md"
     page.write_text("before\n<!-- bench -->\nold\n<!-- /bench -->\nafter\n")
     write_into_page("new\n", page)
@@ -40,7 +40,7 @@ def test_write_replaces_only_table(tmp_path: Path) -> None:
 
 
 @pytest.mark.thorough
-def test_quick_run_measures_all_rows(real_corosync: None) -> None:
+def test_quick_option_runs_every_benchmark(real_corosync: None) -> None:
     argv = [sys.executable, "-m", "bench", "--quick"]
     done = subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, timeout=100, check=False)
     assert done.returncode == 0, done.stderr

@@ -95,14 +95,14 @@ def test_events_iterator_resumes_after_timeout(vq: Votequorum) -> None:
     assert isinstance(next(events), NodelistNotification)
 
 
-def test_events_before_trackstart_warns(any_daemon: AnyDaemon) -> None:
+def test_reading_events_without_tracking_warns(any_daemon: AnyDaemon) -> None:
     with Votequorum.initialize() as vq, Quorum.initialize() as quorum, Cmap.initialize() as cmap:
         for handle, call in ((vq, "trackstart"), (quorum, "trackstart"), (cmap, "track_add")):
             with pytest.warns(UserWarning, match=f"before {call}"), pytest.raises(Timeout):
                 next(handle.events(timeout=0.01))
 
 
-def test_callback_may_call_handle(any_daemon: AnyDaemon) -> None:
+def test_handle_is_usable_inside_callback(any_daemon: AnyDaemon) -> None:
     called: list[Any] = []
 
     def nodelist(event: NodelistNotification) -> None:
@@ -157,7 +157,7 @@ def test_signal_handler_reentry_raises_busy(vq: Votequorum, any_daemon: AnyDaemo
         vq.getinfo(timeout=DEADLINE)
 
 
-def test_signal_handler_call_has_own_deadline(vq: Votequorum, blocking_clock: BlockingClock) -> None:
+def test_timeout_in_signal_handler_is_independent(vq: Votequorum, blocking_clock: BlockingClock) -> None:
     """The handler uses another handle after the deadline of the interrupted call has passed."""
     answers: list[object] = []
 
@@ -171,7 +171,8 @@ def test_signal_handler_call_has_own_deadline(vq: Votequorum, blocking_clock: Bl
     assert answers == [1]
 
 
-def test_callback_call_has_own_timeout(any_daemon: AnyDaemon, blocking_clock: BlockingClock) -> None:
+def test_timeout_in_callback_is_independent(any_daemon: AnyDaemon, blocking_clock: BlockingClock) -> None:
+    """A call inside a callback does not inherit the deadline of `dispatch`."""
     answers: list[object] = []
 
     def nodelist(_: NodelistNotification) -> None:
@@ -298,7 +299,8 @@ def test_generated_clients_are_up_to_date() -> None:
 
 
 @pytest.mark.parametrize(("theirs", "ours"), CLASSES)
-def test_client_is_plain_class_in_own_module(theirs: type, ours: type) -> None:
+def test_client_classes_are_introspectable(theirs: type, ours: type) -> None:
+    """Each client is an ordinary class in its own module, with source code and type hints."""
     assert ours.__module__ == f"votequorum_ipc.blocking.{theirs.__name__.lower()}"
     assert inspect.getsource(ours).startswith(f"class {theirs.__name__}(")
     assert get_type_hints(ours.initialize)["return"] is ours
@@ -338,7 +340,7 @@ def test_zero_timeout_returns_queued_event(vq: Votequorum) -> None:
     assert isinstance(vq.next_event_nowait(), QuorumNotification)
 
 
-def test_clients_subclass_handle() -> None:
+def test_clients_are_subclasses_of_handle() -> None:
     assert all(issubclass(ours, Handle) for _, ours in CLASSES)
 
 

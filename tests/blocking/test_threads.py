@@ -147,7 +147,8 @@ def test_timeout_while_waiting_for_lock(any_shm_daemon, pool):
 
 
 @pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")
-def test_fork_with_lock_held_raises_bad_handle(any_shm_daemon):
+def test_locked_handle_is_invalid_after_fork(any_shm_daemon):
+    """The child raises `BadHandle` instead of waiting for a lock that another thread holds."""
     with Votequorum.initialize() as vq, ThreadPoolExecutor(1) as pool:
         pool.submit(vq._lock.acquire).result()
         pid = os.fork()
@@ -190,7 +191,7 @@ def test_backend_lock_is_fifo(pool):
 
 
 @pytest.mark.parametrize("cause", ["event", "interrupt", "close"])
-def test_wait_for_any_woken_by_other_thread(pool, cause):
+def test_another_thread_can_wake_wait_for_any(pool, cause):
     lock = RunLock()
 
     async def create_event():
@@ -234,7 +235,7 @@ def test_fallback_without_eventfd(any_shm_daemon, pool, monkeypatch, failure):
 
 
 @pytest.mark.parametrize("module", ["asyncio", "asyncio.events", "logging", "trio", "gevent.monkey"])
-def test_partly_imported_module_is_tolerated(any_shm_daemon, monkeypatch, module):
+def test_call_succeeds_during_concurrent_import(any_shm_daemon, monkeypatch, module):
     """Another thread may be in the middle of importing the module."""
     with monkeypatch.context() as patch:
         patch.setitem(sys.modules, module, types.ModuleType(module))

@@ -37,7 +37,7 @@ def test_plain_cluster_needs_majority(nodes: int) -> None:
     assert found.error == 0
 
 
-def test_pair_with_device_equals_three_nodes() -> None:
+def test_quorum_device_counts_as_a_third_node() -> None:
     config = ClusterConfig.of(2, device=DeviceConfig(votes=1))
     found = availability(config, FailureProbabilities(node=DOWN, device=DOWN), device=DeviceKind.FFSPLIT)
     assert found.probability == pytest.approx(at_most(1, 3))
@@ -92,7 +92,8 @@ def test_isolated_majority_site_keeps_quorum() -> None:
     assert found.probability == pytest.approx(1)
 
 
-def test_curve_varies_only_node_probability() -> None:
+def test_curve_keeps_per_node_probabilities() -> None:
+    """Only the default probability of a node failure varies along the curve."""
     estimate = Estimate(ClusterConfig.of(3), FailureProbabilities(node=0.5, nodes={3: 1.0}))
     assert estimate.at_node_probability(DOWN).probability == pytest.approx((1 - DOWN) ** 2)
 
@@ -150,7 +151,7 @@ def test_cli_prints_quorum_probability(tmp_path: Path) -> None:
     assert report["availability"]["probability"] == pytest.approx(0.999702)
 
 
-def test_nines_and_downtime_minutes() -> None:
+def test_nines_and_yearly_downtime_are_computed() -> None:
     found = availability(ClusterConfig.of(1), FailureProbabilities(node=0.001))
     assert found.nines == pytest.approx(3)
     assert found.minutes_a_year == pytest.approx(525.96)

@@ -39,7 +39,7 @@ def test_only_relevant_differences_reported(other: str, what: list[str]) -> None
     assert [one.subject for one in differences(files)] == what
 
 
-def test_together_option_exits_2_if_files_differ(tmp_path: Path) -> None:
+def test_differing_files_exit_with_status_2(tmp_path: Path) -> None:
     """Files that agree are checked as one configuration. Files that differ exit with status 2."""
     same = [write(tmp_path, conf(3), name) for name in ("a", "b")]
     other = write(tmp_path, conf(4), "c")
@@ -50,7 +50,7 @@ def test_together_option_exits_2_if_files_differ(tmp_path: Path) -> None:
     assert bad.stdout.splitlines()[-1] == "exit status 2: the files differ in node 4, quorum"
 
 
-def test_secauth_equals_explicit_cipher_and_hash() -> None:
+def test_secauth_is_same_as_aes256_with_sha256() -> None:
     short = parse_corosync_conf(with_totem(conf(3), "secauth: on"))
     long = parse_corosync_conf(with_totem(conf(3), "crypto_cipher: aes256", "crypto_hash: sha256"))
     assert differences({"a": short, "b": long}) == []

@@ -36,7 +36,7 @@ def test_three_plain_nodes_are_safe() -> None:
     assert {one.outcome for one in report.verdicts if one.is_bad} == {Reachability.CANNOT_HAPPEN}
 
 
-def test_two_node_split_brain() -> None:
+def test_two_node_option_allows_split_brain() -> None:
     """Without fencing, a single partition is enough."""
     one = verdict(check(ClusterConfig.of(2, two_node=True)), "split brain")
     assert events(one) == ["the network splits: 1 | 2"]
@@ -48,13 +48,13 @@ def test_two_node_with_three_nodes_warns() -> None:
     assert verdict(report, "split brain").outcome is Reachability.HAPPENS
 
 
-def test_odd_votes_with_tie_breaker_split_brain() -> None:
+def test_tie_breaker_can_cause_split_brain() -> None:
     """With an odd number of votes and wait_for_all, two events are enough."""
     one = verdict(check(ClusterConfig.of(3, auto_tie_breaker=LOWEST, wait_for_all=True)), "split brain")
     assert len(events(one)) == 2
 
 
-def test_last_man_standing_split_brain() -> None:
+def test_last_man_standing_allows_split_brain() -> None:
     config = ClusterConfig.of(4, last_man_standing=True)
     one = verdict(check(config, bounds=Bounds(faults=2)), "split brain")
     assert any("window" in event for event in events(one))
@@ -73,7 +73,7 @@ def test_two_plain_nodes_tolerate_no_failure() -> None:
         (3, DeviceKind.EXCLUSIVE, Reachability.HAPPENS),
     ],
 )
-def test_split_brain_by_device_kind(nodes: int, kind: DeviceKind, expected: Reachability) -> None:
+def test_split_brain_depends_on_device_kind(nodes: int, kind: DeviceKind, expected: Reachability) -> None:
     assert outcome(ClusterConfig.of(nodes, device=DEVICE), "split brain", kind) is expected
 
 
@@ -187,7 +187,7 @@ def summary(config: ClusterConfig, device: DeviceKind | None) -> list[object]:
 
 
 @pytest.mark.parametrize("name", MUTATIONS)
-def test_report_differs_if_rule_is_mutated(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_changing_a_quorum_rule_changes_the_report(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     change, config, device = MUTATIONS[name]
     before = summary(config, device)
     change(monkeypatch)
@@ -195,7 +195,7 @@ def test_report_differs_if_rule_is_mutated(name: str, monkeypatch: pytest.Monkey
 
 
 @pytest.mark.parametrize("nodes", [8, pytest.param(16, marks=pytest.mark.thorough)])
-def test_minimal_sets_found_with_tie_breaker(nodes: int) -> None:
+def test_node_sets_are_minimal_with_tie_breaker(nodes: int) -> None:
     """The minimal node sets are found even though the tie breaker makes node ids significant."""
     config = ClusterConfig.of(nodes, auto_tie_breaker=LOWEST)
     report = check(config, bounds=Bounds(states=1))
@@ -203,7 +203,7 @@ def test_minimal_sets_found_with_tie_breaker(nodes: int) -> None:
     assert {failure.size for failure in report.fatal_sets} == {nodes // 2, nodes // 2 + 1}
 
 
-def test_cold_start_undecided_if_too_many_sets(
+def test_cold_start_is_undecided_at_search_limit(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """With too many uneven node sets to try, the verdict is undecided instead of impossible."""
@@ -235,7 +235,7 @@ def test_forty_nodes_need_no_search(options: dict[str, Any], name: str) -> None:
     assert (one.outcome, report.effort.states) == (Reachability.HAPPENS, 0)
 
 
-def test_qnetd_lms_split_brain() -> None:
+def test_lms_algorithm_allows_split_brain() -> None:
     """The lms algorithm of corosync-qnetd can vote for two partitions."""
     one = verdict(check(ClusterConfig.of(3, device=DeviceConfig()), device=DeviceKind.LMS), "split brain")
     assert one.outcome is Reachability.HAPPENS

@@ -76,7 +76,7 @@ def test_multiple_files_are_usage_error(tmp_path):
     assert not target.exists()
 
 
-def test_unwritable_page_still_prints_report(tmp_path):
+def test_report_is_printed_if_html_write_fails(tmp_path):
     result = run("--html", tmp_path / "missing" / "page.html", write(tmp_path, conf(3)))
     assert result.exit_code == 1
     assert result.stdout.startswith("survives any single failure")
@@ -91,7 +91,7 @@ def test_missing_jinja2_suggests_cli_extra(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize("first_id", [1, 3_232_235_521])
 @pytest.mark.parametrize("sizes", [(1, 1), (8, 7), (1,) * 16, (190, 190)])
-def test_frames_fit_without_overlap(sizes, first_id):
+def test_diagram_boxes_do_not_overlap(sizes, first_id):
     nodeids = iter(range(first_id, first_id + 400))
     sides = tuple(Side(tuple(next(nodeids) for _ in range(size)), ()) for size in sizes)
     diagram = layout_step(StoryStep(None, sides, (next(nodeids),)))
@@ -100,7 +100,7 @@ def test_frames_fit_without_overlap(sizes, first_id):
         assert a.x + a.width <= b.x or a.y + a.height <= b.y
 
 
-def test_single_node_curve_equals_reference_line():
+def test_plot_of_one_node_matches_the_baseline():
     """The curve of one node equals the reference line, and passes through the marker."""
     result = plot(Estimate(ClusterConfig.of(1), FailureProbabilities(node=0.01)))
     assert result.cluster == result.single_node

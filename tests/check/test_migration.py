@@ -133,7 +133,7 @@ PLANS = {
 
 
 @pytest.mark.parametrize("name", PLANS)
-def test_steps_for_each_kind_of_change(name):
+def test_plan_has_the_expected_steps(name):
     old, new, expected = PLANS[name]
     result = plan(old, new)
     assert len(result.steps) == len(expected), result.steps
@@ -142,7 +142,7 @@ def test_steps_for_each_kind_of_change(name):
 
 
 @pytest.mark.parametrize("text", SPELLED_OUT_DEFAULTS)
-def test_explicit_default_needs_no_steps(text):
+def test_spelling_out_a_default_is_not_a_change(text):
     assert plan(conf(3), text) == plan(text, conf(3)) == plan(text, text)
     assert plan(conf(3), text).steps == ()
 
@@ -165,7 +165,7 @@ def quorum_in_the_model(old, new):
 
 
 @pytest.mark.parametrize(("before", "after"), [(1, 3), (2, 5), (3, 4), (5, 7)])
-def test_adding_nodes_matches_model(before, after):
+def test_plan_predicts_quorum_as_nodes_are_added(before, after):
     """Nodes are added one at a time, and the plan predicts the model's quorum after each step."""
     old, new = (parse_corosync_conf(conf(nodes)) for nodes in (before, after))
     predicted = [step.is_quorate for step in plan_migration(old, new).steps]

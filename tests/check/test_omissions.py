@@ -34,14 +34,14 @@ def verdict(report: Report, name: str) -> Verdict:
         (5, {"device": DeviceConfig(votes=1)}, None, ["states that differ"]),
     ],
 )
-def test_omissions_are_listed(
+def test_unsearched_cases_are_listed(
     nodes: int, options: dict[str, Any], faults: int | None, left_out: list[str]
 ) -> None:
     told = Successors(HealthyCluster(ClusterConfig.of(nodes, **options))).omissions(faults)
     assert [line.startswith(start) for line, start in zip(told, left_out, strict=True)] == [True] * len(told)
 
 
-def test_incomplete_search_gives_bounded_verdict() -> None:
+def test_incomplete_search_is_not_a_proof() -> None:
     report = check(ClusterConfig.of(5, last_man_standing=True), bounds=Bounds(faults=1))
     split = verdict(report, "split brain")
     assert split.outcome is Reachability.NOT_WITHIN
@@ -49,7 +49,7 @@ def test_incomplete_search_gives_bounded_verdict() -> None:
     assert shown["split brain"] == list(split.not_looked_at) != []
 
 
-def test_events_after_split_brain_are_omitted() -> None:
+def test_search_stops_at_split_brain() -> None:
     """The search stops at a split brain, and the other verdicts list that as an omission."""
     flapping = verdict(check(ClusterConfig.of(3, two_node=True)), "flapping")
     assert (flapping.outcome, flapping.not_looked_at) == (
@@ -58,7 +58,7 @@ def test_events_after_split_brain_are_omitted() -> None:
     )
 
 
-def test_untried_orderings_give_bounded_verdict(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_skipping_orderings_is_not_a_proof(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("votequorum_ipc.check.checker._MAX_NODES_FOR_ORDERING", 4)
     report = check(ClusterConfig.of(5, last_man_standing=True), bounds=Bounds(faults=1, states=20))
     assert verdict(report, "memory").outcome is Reachability.NOT_WITHIN
@@ -70,7 +70,7 @@ def test_search_tries_multiway_partitions() -> None:
     assert Search(successors, [FLAPPING], Bounds()).run().found
 
 
-def test_flapping_verdict_mentions_message_order() -> None:
+def test_flapping_is_explained_by_message_order() -> None:
     flapping = verdict(check(ClusterConfig.of(3, wait_for_all=True)), "flapping")
     assert flapping.outcome is Reachability.HAPPENS
     assert "sends its state first" in flapping.text

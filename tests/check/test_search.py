@@ -109,7 +109,7 @@ each_config = pytest.mark.parametrize(
 
 
 @each_config
-def test_reductions_preserve_reachability(name: str) -> None:
+def test_optimized_search_misses_no_states(name: str) -> None:
     search, plain = searched(name), searched(name, reduce=False)
     names = list(renamings(search.successors))
     assert {renamed(view, way) for view in views(search) for way in names} == views(plain)
@@ -118,7 +118,7 @@ def test_reductions_preserve_reachability(name: str) -> None:
 
 @pytest.mark.parametrize("walks", [2, pytest.param(15, marks=pytest.mark.thorough)])
 @pytest.mark.parametrize("name", CONFIGS)
-def test_search_paths_replay_in_model(name: str, walks: int) -> None:
+def test_search_agrees_with_the_full_model(name: str, walks: int) -> None:
     """Replay random paths in the full model, without snapshots, and check that every step matches."""
     whole = HealthyCluster(*CONFIGS[name])
     successors, chance = Successors(whole), random.Random(name)
@@ -155,7 +155,7 @@ def test_proofs_agree_with_search(name: str) -> None:
         ),
     ],
 )
-def test_proof_never_cites_impossible_vote_count(config, device, reason):
+def test_proof_does_not_cite_nonexistent_votes(config, device, reason):
     """A proof must not state that a partition needs more votes than exist."""
     text = ruled_out(HealthyCluster(config, device))["split brain"]
     assert text.startswith(reason)
@@ -184,7 +184,7 @@ def test_random_walks_stay_in_known_states(name: str) -> None:
             state = State(())
 
 
-def test_parallel_remedies_match_serial() -> None:
+def test_parallel_search_finds_the_same_fixes() -> None:
     config = ClusterConfig.of(3, auto_tie_breaker=LOWEST, wait_for_all=True)
     report = check(config)
     alone, shared = (with_remedies(report, seconds=60, processes=count) for count in (1, 2))
@@ -192,7 +192,7 @@ def test_parallel_remedies_match_serial() -> None:
     assert [one.name for one in alone.verdicts if one.remedies] == ["split brain", "flapping"]
 
 
-def test_fault_bound_limits_search() -> None:
+def test_search_respects_the_fault_limit() -> None:
     config = ClusterConfig.of(3, auto_tie_breaker=LOWEST, wait_for_all=True)
     outcomes = [
         next(one for one in check(config, bounds=Bounds(faults=faults)).verdicts if one.name == "split brain")
@@ -218,7 +218,7 @@ def test_interrupt_keeps_partial_report() -> None:
     assert report.effort.states > 1
 
 
-def test_custom_property_counterexample() -> None:
+def test_custom_property_violation_is_found() -> None:
     def lonely(situation: Situation) -> str | None:
         alone = [one for one in situation.partitions if one.quorate and len(one.members) == 1]
         return f"node {alone[0].members[0]} works alone" if alone else None

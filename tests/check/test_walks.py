@@ -22,17 +22,17 @@ def test_checker_proves_no_split_brain(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", SAFE)
-def test_model_walk_has_no_split_brain(name: str) -> None:
+def test_safe_config_has_no_split_brain_in_model(name: str) -> None:
     walk_in_model(SAFE[name], 120, name)
 
 
 @pytest.mark.parametrize("name", ["three", "four waiting"])
-def test_vqsim_walk_has_no_split_brain(name: str) -> None:
+def test_safe_config_has_no_split_brain_in_vqsim(name: str) -> None:
     if reason := why_unavailable():
         skip_unavailable(f"corosync-vqsim: {reason}")
     walk_in_vqsim(SAFE[name], 20, name)
 
 
-def test_walk_detects_split_brain() -> None:
+def test_random_walk_can_find_split_brain() -> None:
     with pytest.raises(SplitBrainError):
         walk_in_model(ClusterConfig.of(2, two_node=True), 500, 1)

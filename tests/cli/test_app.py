@@ -85,7 +85,7 @@ def test_killed_daemon_error_message(start_daemon: StartDaemon) -> None:
 
 
 @pytest.mark.parametrize("name", ALL)
-def test_access_error_names_uid_and_remedy(daemon: Daemon, name: str) -> None:
+def test_access_error_suggests_adding_the_uid(daemon: Daemon, name: str) -> None:
     result = as_nobody(daemon, *call(name), "--json")
     assert result.returncode == 1, result.stderr
     error = json.loads(result.stdout)["error"]
@@ -153,7 +153,8 @@ def test_one_shot_commands_import_no_event_loop() -> None:
     assert [words for words in asked.split(",") if f"{words} set()" not in printed] == []
 
 
-def test_other_click_programs_still_exit_2() -> None:
+def test_click_exit_code_is_not_changed_globally() -> None:
+    """Our usage errors exit with 64, but those of other click programs still exit with 2."""
     assert CliRunner().invoke(app, ["cmap", "get"]).exit_code == 64
     assert CliRunner().invoke(click.Command("other"), ["--nonsense"]).exit_code == 2
 
@@ -177,7 +178,7 @@ def test_version_matches_library() -> None:
     assert run_cli("--version").stdout == f"votequorum-ipc, version {library.__version__}\n"
 
 
-def test_help_lists_commands_without_import() -> None:
+def test_help_does_not_import_subcommands() -> None:
     code = (
         "import sys; from votequorum_ipc.cli.app import COMMANDS, app\n"
         "app(['--help'], standalone_mode=False)\n"
@@ -192,7 +193,8 @@ GROUPS = [[], ["cmap"], ["qdevice"]]
 
 
 @pytest.mark.parametrize("group", GROUPS, ids=" ".join)
-def test_help_fits_80_columns_untruncated(group: list[str]) -> None:
+def test_help_fits_in_80_columns(group: list[str]) -> None:
+    """No command summary may be truncated to make it fit."""
     lines = run_cli(*group, "--help").stdout.splitlines()
     listed = lines[lines.index("Commands:") :]
     assert [line for line in listed if line.endswith("...")] == []
@@ -318,7 +320,7 @@ def non_ascii_cluster() -> Iterator[str]:
         yield cluster.address(1)
 
 
-def test_closed_or_latin_1_streams_still_exit_0(non_ascii_cluster: str) -> None:
+def test_closed_or_latin1_stdio_is_not_an_error(non_ascii_cluster: str) -> None:
     """Neither closed standard streams nor the output encoding change the exit status."""
     for redirected in (">&-", "2>&-", "<&- >&- 2>&-"):
         argv = ["sh", "-c", f'"$@" {redirected}', "sh", *COMMAND, "status", "--address", non_ascii_cluster]
@@ -342,5 +344,5 @@ def test_file_name_is_escaped_in_error() -> None:
     ]
 
 
-def test_printable_escapes_control_chars() -> None:
+def test_control_characters_are_escaped() -> None:
     assert printable("node\x1b[2J\n\udcff1 ä") == "node\\x1b[2J\\n\\udcff1 ä"

@@ -95,7 +95,7 @@ def test_counterexample_lists_steps(tmp_path: Path) -> None:
     assert "1. the network splits: 1 | 2\n      {1} quorate; {2} quorate" in result.stdout
 
 
-def test_remedy_prevents_split_brain(tmp_path: Path) -> None:
+def test_suggested_fix_prevents_split_brain(tmp_path: Path) -> None:
     """Apply each suggested setting to the file, and check the file again."""
 
     def split_brain(settings: dict[str, str], *options: str) -> Any:
@@ -177,7 +177,7 @@ def test_custom_property_does_not_shadow_builtin(tmp_path: Path, monkeypatch: py
         ("--together FILE --site 1,2", "--site is ignored without --down"),
     ],
 )
-def test_ignored_option_warns(options: str, warning: str, tmp_path: Path) -> None:
+def test_ignored_option_prints_warning(options: str, warning: str, tmp_path: Path) -> None:
     file = write(tmp_path, conf(3))
     result = run(*(file if word == "FILE" else word for word in options.split()), file)
     assert result.exit_code == 0
@@ -185,7 +185,8 @@ def test_ignored_option_warns(options: str, warning: str, tmp_path: Path) -> Non
 
 
 @pytest.mark.parametrize(("option", "prefix"), [("--replay", ""), ("--vqsim", "# ")])
-def test_availability_prints_after_counterexample(option: str, prefix: str, tmp_path: Path) -> None:
+def test_availability_is_printed_last(option: str, prefix: str, tmp_path: Path) -> None:
+    """The availability follows the counterexample that --replay or --vqsim prints."""
     file = write(tmp_path, conf(2, "two_node: 1"))
     result = run("--no-remedies", "--down", "0.01", option, "split brain", file)
     assert result.stdout.splitlines()[-1].startswith(f"{prefix}{file}: quorum with probability 0.999900")
@@ -253,7 +254,8 @@ def test_replay_needs_counterexample(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("accepted", "code"), [("split brain", 0), ("flapping", 2)])
-def test_accept_option_covers_only_named_property(accepted: str, code: int, tmp_path: Path) -> None:
+def test_accepted_violation_exits_0(accepted: str, code: int, tmp_path: Path) -> None:
+    """--accept only applies to the property that it names."""
     file = write(tmp_path, conf(2, "two_node: 1"))
     result = run("--no-remedies", "--faults", "2", "--accept", accepted, file)
     assert (result.exit_code, "split brain: happens" in result.stdout) == (code, True)
@@ -277,7 +279,7 @@ def test_parallel_output_matches_serial(tmp_path: Path) -> None:
     assert alone == shared
 
 
-def test_suggest_json_lists_nodes() -> None:
+def test_suggest_option_lists_nodes_in_json() -> None:
     result = run("--suggest", "any-node", "--nodes", "3", "--seconds", "0.1", "--json")
     assert json.loads(result.stdout)["nodes"] == [1, 2, 3]
 

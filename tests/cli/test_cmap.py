@@ -66,7 +66,7 @@ def test_non_finite_floats_are_json_strings(number: float) -> None:
     assert value_json(number) == str(number)
 
 
-def test_set_matches_cmapctl(examples: Daemon, binary: str) -> None:
+def test_set_command_matches_cmapctl(examples: Daemon, binary: str) -> None:
     shown = theirs(examples, "-b", "example.")
     theirs(examples, "-D", "example.")
     for name, value in {**VALUES, "bin": binary}.items():
@@ -75,7 +75,7 @@ def test_set_matches_cmapctl(examples: Daemon, binary: str) -> None:
     assert theirs(examples, "-b", "example.") == shown
 
 
-def test_get_and_list_match_cmapctl(examples: Daemon) -> None:
+def test_get_and_list_commands_match_cmapctl(examples: Daemon) -> None:
     assert [*VALUES, "bin"] == [*TYPE_NAMES]
     shown = theirs(examples, "-b", "example.")
     assert len(shown.splitlines()) == len(TYPE_NAMES)
@@ -126,7 +126,7 @@ def test_deleted_key_is_reported_as_missing(examples: Daemon) -> None:
         assert "key 'example.i8' does not exist" in refused.stderr
 
 
-def test_changing_live_key_requires_yes_option(shm_daemon: Daemon) -> None:
+def test_risky_change_requires_yes_option(shm_daemon: Daemon) -> None:
     """corosync acts on changes to this key immediately."""
     key = "runtime.votequorum.cancel_wait_for_all"
     refused = ours(shm_daemon, "set", key, "u8", "1")
@@ -141,7 +141,8 @@ def test_changing_live_key_requires_yes_option(shm_daemon: Daemon) -> None:
 
 
 @pytest.mark.parametrize(("answer", "code"), [("y", 0), ("n", 1)])
-def test_changing_live_key_prompts_on_terminal(shm_daemon: Daemon, answer: str, code: int) -> None:
+def test_risky_change_prompts_on_terminal(shm_daemon: Daemon, answer: str, code: int) -> None:
+    """corosync acts on changes to this key immediately."""
     key = "logging.example"
     ours_end, terminal = pty.openpty()
     words = ("cmap", "set", key, "u8", "1")
@@ -156,7 +157,7 @@ def test_changing_live_key_prompts_on_terminal(shm_daemon: Daemon, answer: str, 
     ours(shm_daemon, "delete", "--yes", key)
 
 
-def test_read_only_error_is_one_line(shm_daemon: Daemon) -> None:
+def test_setting_read_only_key_prints_error(shm_daemon: Daemon) -> None:
     refused = ours(shm_daemon, "set", "--yes", "nodelist.local_node_pos", "u32", "3")
     assert (refused.returncode, refused.stderr.count("\n")) == (1, 1)
     assert "read-only" in refused.stderr
@@ -184,7 +185,7 @@ def test_bytes_are_escaped_like_cmapctl() -> None:
     assert value_text(b"") == "*empty*"
 
 
-def test_track_matches_cmapctl(shm_daemon: Daemon, tmp_path: Path) -> None:
+def test_track_command_matches_cmapctl(shm_daemon: Daemon, tmp_path: Path) -> None:
     with (
         tracking(shm_daemon, tmp_path / "ours", [*COMMAND, "cmap", "track", "--prefix", "followed."]) as we,
         tracking(shm_daemon, tmp_path / "json", [*COMMAND, "cmap", "track", "--json", "followed.a"]) as one,

@@ -63,7 +63,7 @@ LACKING: dict[str, tuple[list[str], str]] = {
 
 @pytest.mark.parametrize("lacking", LACKING)
 @pytest.mark.real_root
-def test_error_names_missing_resource(shm_daemon: Daemon, lacking: str) -> None:
+def test_missing_host_resource_is_reported(shm_daemon: Daemon, lacking: str) -> None:
     command, advice = LACKING[lacking]
     done = shm_daemon.run([*command, "status"], env=ENVIRONMENT)
     assert (done.returncode, done.stdout) == (1, "")
@@ -71,7 +71,8 @@ def test_error_names_missing_resource(shm_daemon: Daemon, lacking: str) -> None:
 
 
 @pytest.mark.real_root
-def test_rootless_error_names_host_uid(shm_daemon: Daemon) -> None:
+def test_access_denied_error_shows_host_uid(shm_daemon: Daemon) -> None:
+    """In a rootless container, the uid on the host differs from the uid inside."""
     done = shm_daemon.run([*POD, *ROOTLESS, "status", "--address", "@{service}"], env=ENVIRONMENT)
     assert f"denied access to uid {USER}, gid {USER} (uid 0, gid 0 inside this user namespace)" in done.stderr
 
@@ -91,14 +92,15 @@ for where in ([], ["--address", "@{service}"]):
 
 @pytest.mark.parametrize("wrapper", [POD, NO_PROC], ids=["own pids", "no proc"])
 @pytest.mark.real_root
-def test_works_without_host_pids_or_proc(daemon: Daemon, wrapper: Sequence[str]) -> None:
+def test_host_pids_and_proc_are_not_required(daemon: Daemon, wrapper: Sequence[str]) -> None:
     done = daemon.run([*wrapper, sys.executable, "-c", FOUND_AND_GIVEN], env=ENVIRONMENT)
     assert (done.stdout.count("\nexit 0\n"), done.stderr) == (2, "")
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 @pytest.mark.real_root
-def test_rootless_works_for_allowed_uid(start_daemon: StartDaemon, transport: str) -> None:
+def test_rootless_container_can_connect(start_daemon: StartDaemon, transport: str) -> None:
+    """The container's uid on the host must be listed under uidgid."""
     daemon = start_daemon(Config(transport=transport, uids=(USER,)))  # type: ignore[arg-type]
     done = daemon.run([*POD, *ROOTLESS, "status", "--address", "@{service}"], env=ENVIRONMENT)
     assert (done.returncode, done.stderr) == (0, "")

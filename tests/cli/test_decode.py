@@ -42,7 +42,8 @@ def test_all_services_are_tried_by_default():
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_bom_utf_16_and_binary_files_are_decoded(tmp_path, encoding):
+def test_file_encoding_is_detected(tmp_path, encoding):
+    """The file may be hex in UTF-16 or in UTF-8 with a byte order mark, or raw bytes."""
     path = tmp_path / "dump.txt"
     path.write_bytes(f"{SETEXPECTED.hex(' ')}\r\n".encode(encoding))
     assert decode("", "votequorum", str(path)).exit_code == 0

@@ -57,7 +57,7 @@ async def test_healthy_cluster_is_ok_with_perfdata() -> None:
     )
 
 
-async def test_zero_margin_is_warning() -> None:
+async def test_no_spare_votes_is_warning() -> None:
     async with simulated_cluster(nodes=3) as cluster:
         cluster.kill(3)
         result = await health(cluster)
@@ -73,7 +73,7 @@ async def test_zero_margin_is_warning() -> None:
     assert strict.returncode == 2
 
 
-async def test_node_marked_off_is_not_missing() -> None:
+async def test_off_option_excludes_node_from_check() -> None:
     async with simulated_cluster(nodes=5) as cluster:
         cluster.kill(4, 5)
         one, both = [
@@ -86,7 +86,7 @@ async def test_node_marked_off_is_not_missing() -> None:
     assert "; missing: node4; not connected: link 0 to node4 |" in one.stdout
 
 
-async def test_two_node_peer_may_be_quorate() -> None:
+async def test_two_node_split_brain_risk_is_shown() -> None:
     async with simulated_cluster(nodes=2, two_node=True) as cluster:
         cluster.partition({1}, {2})
         result = await health(cluster)
@@ -96,7 +96,8 @@ async def test_two_node_peer_may_be_quorate() -> None:
     assert re.search(rf"^Missing: +{re.escape(said)}$", status.stdout, re.MULTILINE)
 
 
-async def test_empty_off_option_matches_no_node() -> None:
+async def test_empty_node_name_excludes_no_node() -> None:
+    """An empty --off value must not match nodes that have no name."""
     nodes = tuple(NodeConfig(number, 1, "") for number in (1, 2, 3))
     async with simulated_cluster(config=ClusterConfig(nodes=nodes)) as cluster:
         cluster.kill(3)
@@ -144,7 +145,7 @@ async def test_non_voting_device_is_warning() -> None:
         (2, 2, "; does not survive the loss of the quorum device |"),
     ],
 )
-async def test_device_dependency_is_warning(nodes: int, device_votes: int, problem: str) -> None:
+async def test_relying_on_device_vote_is_warning(nodes: int, device_votes: int, problem: str) -> None:
     async with simulated_cluster(nodes=nodes, device=DeviceConfig(votes=device_votes)) as cluster:
         for node in cluster.config.nodeids:
             cluster.qdevice(node)
@@ -154,7 +155,7 @@ async def test_device_dependency_is_warning(nodes: int, device_votes: int, probl
     assert " margin=0;1:;;0 " in result.stdout
 
 
-def test_real_device_dependency_is_warning(start_daemon: StartDaemon) -> None:
+def test_relying_on_real_device_is_warning(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(device=Device(votes=1, timeout=100_000)))
     with daemon.namespace(), CVotequorum() as votequorum:
         ring = status(daemon)["ring_id"]
@@ -166,7 +167,7 @@ def test_real_device_dependency_is_warning(start_daemon: StartDaemon) -> None:
     assert "quorate with 2 of 2 votes; quorum depends on the quorum device |" in result.stdout
 
 
-async def test_single_node_with_spare_device_is_ok() -> None:
+async def test_single_node_not_needing_device_is_ok() -> None:
     config = ClusterConfig(nodes=(NodeConfig(1, 2),), device=DeviceConfig(votes=1))
     async with simulated_cluster(config=config) as cluster:
         cluster.qdevice(1)

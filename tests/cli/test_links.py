@@ -130,7 +130,7 @@ def test_tiny_mtu_counts_as_disconnected(start_cluster: StartCluster) -> None:
     )
 
 
-def test_udpu_peer_address_is_remote(start_daemon: StartDaemon) -> None:
+def test_udpu_link_has_only_remote_address(start_daemon: StartDaemon) -> None:
     nodes = (Node(1), Node(2, address="192.0.2.2"))
     daemon = start_daemon(Config(nodes=nodes, totem={"transport": "udpu", **PLAIN_TOTEM}))
     _, (link,) = links(daemon, False)
@@ -216,7 +216,7 @@ def test_link_and_membership_mismatch_is_reported(links: list[Link], node: str |
     assert all(node in remark for remark in remarks if node)
 
 
-def test_status_and_monitor_show_links(start_cluster: StartCluster, tmp_path: Path) -> None:
+def test_links_appear_in_status_and_monitor(start_cluster: StartCluster, tmp_path: Path) -> None:
     pair = start_cluster(PAIR)
     links(pair[1], True, True)
     fixed = ("node_id", "name", "member", "link", "connected", "mtu", "local", "remote")

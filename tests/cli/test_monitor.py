@@ -169,7 +169,7 @@ def wait_until_last(monitor: Monitor, **values: Any) -> None:
     )
 
 
-def test_setvotes_reported_with_next_event(cluster3: Cluster, tmp_path: Path) -> None:
+def test_setvotes_is_reported_with_next_event(cluster3: Cluster, tmp_path: Path) -> None:
     with cluster3[1].namespace():
         votequorum = CVotequorum()
     with votequorum, Monitor(cluster3[1], tmp_path) as monitor:
@@ -184,7 +184,7 @@ def test_setvotes_reported_with_next_event(cluster3: Cluster, tmp_path: Path) ->
         assert (last["total_votes"], last["quorum"]) == (5, 3)
 
 
-def test_membership_reported_during_sync(start_cluster: StartCluster, tmp_path: Path) -> None:
+def test_membership_is_reported_during_sync(start_cluster: StartCluster, tmp_path: Path) -> None:
     """While the cluster waits for a quorum device, quorum is reported as unknown."""
     # If the wait ended by timeout, the device would be dead, and the lines would differ.
     device = Device(timeout=100_000, sync_timeout=100_000)
@@ -238,7 +238,7 @@ def test_reconnects_after_corosync_restart(start_daemon: StartDaemon, tmp_path: 
     assert monitor.errors() == ""
 
 
-def test_no_listener_is_reported_and_retried() -> None:
+def test_keeps_running_if_daemon_is_down() -> None:
     words = ("monitor", "--json", "--address", "@nothing-listens-here")
     with start(*words, stdout=subprocess.PIPE) as process:
         assert process.stdout
@@ -256,13 +256,13 @@ def test_sigint_exits_0_quietly(daemon: Daemon, tmp_path: Path) -> None:
         assert (len(monitor.lines()), monitor.errors()) == (1, "")
 
 
-def test_initial_state_without_provider(start_daemon: StartDaemon, tmp_path: Path) -> None:
+def test_quorum_is_unknown_without_provider(start_daemon: StartDaemon, tmp_path: Path) -> None:
     with Monitor(start_daemon(Config(provider=None)), tmp_path) as monitor:
         (first,) = monitor.lines()
     assert (first["quorate"], first["quorum_type"], first["votequorum"]) == (None, "FREE", None)
 
 
-def test_memberships_without_provider() -> None:
+def test_membership_is_shown_without_provider() -> None:
     with simulated_cluster_in_thread(2, provider="") as cluster:
         arguments = ("monitor", "--json", "--patience", "100", "--address", cluster.address(1))
         with start(*arguments, stdout=subprocess.PIPE) as monitor:

@@ -75,7 +75,7 @@ def shell(tmp_path: Path) -> Iterator[Shell]:
         yield Shell(cluster, tmp_path / "state")
 
 
-def test_votes_while_commands_succeed(shell: Shell, tmp_path: Path) -> None:
+def test_device_votes_while_commands_succeed(shell: Shell, tmp_path: Path) -> None:
     flag = tmp_path / "flag"
     flag.touch()
     commands = ["--exec", f"test -e {flag}", "--exec", "true", "--interval", "0.05"]
@@ -133,7 +133,7 @@ def test_unregister_with_wrong_name_fails(shell: Shell) -> None:
         assert "QDEVICE_CAST_VOTE" in shell.status()["flags"]
 
 
-def test_external_unregister_exits_1(shell: Shell) -> None:
+def test_exits_1_if_device_is_unregistered(shell: Shell) -> None:
     with shell.device("--exec", "true", "--interval", "0.05", "--master-wins") as process:
         line(process)
         assert "QDEVICE_MASTER_WINS" in shell.status()["flags"]
@@ -153,7 +153,7 @@ def test_second_process_is_refused(shell: Shell) -> None:
         assert "QDEVICE_CAST_VOTE" in shell.status()["flags"]
 
 
-def test_votes_without_state_directory(shell: Shell, tmp_path: Path) -> None:
+def test_state_directory_is_not_required(shell: Shell, tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     elsewhere = Shell(shell.cluster, tmp_path / "file" / "state")
     with elsewhere.device("--exec", "true") as process:
@@ -236,7 +236,7 @@ def until_votes(shell: Shell, flag: Path, votes: bool) -> None:
     eventually(lambda: ("QDEVICE_CAST_VOTE" in shell.status()["flags"]) == votes)
 
 
-def test_votes_after_broken_stdout_pipe(shell: Shell, tmp_path: Path, pipe: Pipe) -> None:
+def test_broken_pipe_does_not_stop_voting(shell: Shell, tmp_path: Path, pipe: Pipe) -> None:
     """The write error is reported only once."""
     flag = tmp_path / "flag"
     with shell.device("--exec", f"test -e {flag}", "--interval", "0.02", stdout=pipe.writing) as process:
@@ -252,7 +252,7 @@ def test_votes_after_broken_stdout_pipe(shell: Shell, tmp_path: Path, pipe: Pipe
     assert shell.status()["flags"] == []
 
 
-def test_votes_while_stdout_pipe_is_full(shell: Shell, tmp_path: Path, pipe: Pipe) -> None:
+def test_full_stdout_pipe_does_not_block_voting(shell: Shell, tmp_path: Path, pipe: Pipe) -> None:
     flag = tmp_path / "flag"
     pipe.fill()
     with shell.device("--exec", f"test -e {flag}", "--interval", "0.02", stdout=pipe.writing) as process:
@@ -263,7 +263,7 @@ def test_votes_while_stdout_pipe_is_full(shell: Shell, tmp_path: Path, pipe: Pip
         assert "cannot write to stdout: the output is not being read" in stderr_of(process)
 
 
-def test_votes_with_closed_stdout(shell: Shell) -> None:
+def test_closed_stdout_does_not_prevent_voting(shell: Shell) -> None:
     command = [*COMMAND, *shell.words("run", "--name", "device", "--exec", "true")]
     argv = ["sh", "-c", 'exec "$@" >&- 2>&-', "sh", *command]
     with subprocess.Popen(argv, env=ENVIRONMENT) as process:

@@ -89,7 +89,7 @@ def test_command_ends_if_supervisor_fails(cluster: SimulatedClusterProxy, number
         assert (run.remaining_stdout(), run.exit_code()) == ("cleaned\n", 125)
 
 
-def test_command_survives_corosync_restart(cluster: SimulatedClusterProxy) -> None:
+def test_corosync_restart_does_not_stop_command(cluster: SimulatedClusterProxy) -> None:
     with Run(cluster.address(1), "--", "sh", "-c", "echo works; exec sleep 1000") as run:
         run.expect_stdout("works")
         cluster.kill(1)
@@ -139,7 +139,7 @@ def test_failed_cleanup_exits_125(cluster: SimulatedClusterProxy) -> None:
     assert done.returncode == 125
 
 
-def test_sigterm_works_if_parent_blocked_it(cluster: SimulatedClusterProxy) -> None:
+def test_blocked_sigterm_is_not_inherited(cluster: SimulatedClusterProxy) -> None:
     """The parent both blocks and ignores SIGTERM."""
     shell = ["sh", "-c", "trap '' TERM; exec \"$@\"", "sh"]
     arguments = [
@@ -169,7 +169,7 @@ def test_signals_are_forwarded(cluster: SimulatedClusterProxy, number: signal.Si
         assert run.exit_code() == 5
 
 
-def test_sigterm_to_both_processes_stops_cleanly(cluster: SimulatedClusterProxy) -> None:
+def test_concurrent_sigterms_cause_clean_exit(cluster: SimulatedClusterProxy) -> None:
     """A service manager may signal all processes of a unit concurrently."""
     script = "trap 'exit 7' TERM; echo works; while :; do sleep 0.1; done"
     with Run(cluster.address(1), "--cleanup", "echo cleaned", "--", "sh", "-c", script) as run:
@@ -179,7 +179,7 @@ def test_sigterm_to_both_processes_stops_cleanly(cluster: SimulatedClusterProxy)
         assert (run.remaining_stdout(), run.exit_code()) == ("cleaned\n", 7)
 
 
-def test_sd_notify_while_waiting_for_quorum(cluster: SimulatedClusterProxy, tmp_path: Path) -> None:
+def test_systemd_is_notified_before_quorum(cluster: SimulatedClusterProxy, tmp_path: Path) -> None:
     cluster.partition({1}, {2, 3})
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(str(tmp_path / "notify"))

@@ -25,7 +25,7 @@ def test_command_stops_on_isolation_or_hang(cluster3: Cluster) -> None:
         run.expect_stdout("works")
 
 
-def test_command_survives_corosync_restart(start_cluster: StartCluster) -> None:
+def test_corosync_restart_does_not_stop_command(start_cluster: StartCluster) -> None:
     # After a clean stop, the other nodes continue immediately. The long token timeout gives corosync plenty
     # of time to restart before the failover period runs out.
     cluster = start_cluster(Config(nodes=three_nodes(), totem={"token": 5000}))
@@ -41,7 +41,7 @@ def test_command_survives_corosync_restart(start_cluster: StartCluster) -> None:
 
 
 @pytest.mark.thorough  # corosync's own timeouts: the others notice after eight seconds
-def test_command_survives_peer_loss(start_cluster: StartCluster) -> None:
+def test_losing_one_peer_does_not_stop_command(start_cluster: StartCluster) -> None:
     cluster = start_cluster(Config(nodes=three_nodes(), totem={}))
     with Run(cluster[1].host, *WORKS) as run:
         run.expect_stdout("works")

@@ -205,7 +205,7 @@ def test_invalid_link_command_is_rejected(served: Served) -> None:
         assert re.search("for example|there is no|no such node|have no link|is not a number", complaint), rest
 
 
-def test_clients_see_console_commands(served: Served, prefix: str) -> None:
+def test_console_commands_affect_clients(served: Served, prefix: str) -> None:
     """Clients connect at the addresses that `serve` prints."""
     assert f"node 1: --address '@{prefix}-{{service}}'" in served.output()
     assert f"node 3: --address '@{prefix}-3-{{service}}'" in served.output()
@@ -218,7 +218,7 @@ def test_clients_see_console_commands(served: Served, prefix: str) -> None:
     assert run_cli("status", "--address", f"@{prefix}-{{service}}").returncode == 1
 
 
-def test_qdevice_on_and_off(tmp_path: Path, prefix: str) -> None:
+def test_qdevice_command_toggles_device(tmp_path: Path, prefix: str) -> None:
     conf = tmp_path / "corosync.conf"
     text = CONF.replace("wait_for_all: 1", "device {\n model: net\n votes: 2\n }")
     conf.write_text(text)
@@ -234,14 +234,14 @@ def test_qdevice_on_and_off(tmp_path: Path, prefix: str) -> None:
         assert "node 7 is down" in served.run_invalid_command("qdevice on 7")
 
 
-def test_qdevice_on_without_model_fails(served: Served) -> None:
+def test_enabling_unconfigured_device_fails(served: Served) -> None:
     for _ in range(2):
         assert "node 1: quorum.device.model is not set" in served.run_invalid_command("qdevice on 1")
     assert quorate(served.run_command("show")) == [True, True, True]
 
 
 @pytest.mark.parametrize(("votes", "alone"), [(2, True), (3, False)])
-def test_excessive_device_votes_warn(tmp_path: Path, prefix: str, votes: int, alone: bool) -> None:
+def test_warns_if_device_has_too_many_votes(tmp_path: Path, prefix: str, votes: int, alone: bool) -> None:
     with Served(tmp_path, "--prefix", prefix, "--device", str(votes)) as served:
         assert quorate(served.run_command("show")) == [alone] * 3
         warning = "warning: the quorum device has 3 of 6 votes, so the nodes cannot reach quorum without it"
@@ -249,7 +249,7 @@ def test_excessive_device_votes_warn(tmp_path: Path, prefix: str, votes: int, al
         assert served.errors() == ("" if alone else f"{warning}; {advice}\n")
 
 
-async def test_qdevice_on_reregisters_removed_device(tmp_path: Path, prefix: str) -> None:
+async def test_removed_device_can_be_enabled_again(tmp_path: Path, prefix: str) -> None:
     conf = tmp_path / "corosync.conf"
     conf.write_text(CONF.replace("wait_for_all: 1", "device {\n model: net\n votes: 2\n }"))
     with Served(tmp_path, "--prefix", prefix, "--config", str(conf)) as served:
@@ -443,7 +443,7 @@ def test_second_instance_needs_own_prefix(served: Served, tmp_path: Path, prefix
 
 
 @pytest.mark.parametrize("ipc", ["shm", "socket"])
-def test_root_reaches_unprivileged_server(host_for_serve: Host, tmp_path: Path, ipc: str) -> None:
+def test_root_can_connect_to_non_root_server(host_for_serve: Host, tmp_path: Path, ipc: str) -> None:
     """Our client must be given the address with --address."""
     with Served(tmp_path, "--ipc", ipc, host=host_for_serve, uid=NOBODY):
         ours = on_host(host_for_serve, "status", "--address", "@{service}")

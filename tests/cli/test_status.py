@@ -53,14 +53,14 @@ def test_three_nodes_match_quorumtool(cluster3: Cluster) -> None:
         assert status(daemon)["votequorum"]["total_votes"] == 3
 
 
-def test_margin_in_text_and_json(cluster3: Cluster) -> None:
+def test_failure_tolerance_is_reported(cluster3: Cluster) -> None:
     text = votequorum_ipc(cluster3[1], "status").stdout
     margin = status(cluster3[1])["margin"]
     assert re.search(f"^Margin: +{margin.pop('text')}$", text, re.MULTILINE)
     assert margin == {"nodes": 1, "fatal": [2, 3], "alone": [], "device": None}
 
 
-def test_margin_identifies_tie_breaker_node(start_cluster: StartCluster) -> None:
+def test_tie_breaker_is_single_point_of_failure(start_cluster: StartCluster) -> None:
     options: dict[str, str | int] = {"auto_tie_breaker": 1, "auto_tie_breaker_node": "2 1"}
     cluster = start_cluster(Config(nodes=(Node(1), Node(2)), quorum=options))
     assert status(cluster[1])["margin"]["alone"] == [2]
@@ -97,7 +97,7 @@ def test_options_match_quorumtool(
     assert set(status(daemon)["votequorum"]["flags"]) == flags
 
 
-def test_wait_for_all_remedy_works(start_daemon: StartDaemon) -> None:
+def test_suggested_command_cancels_wait_for_all(start_daemon: StartDaemon) -> None:
     nodes = (Node(1, votes=3), Node(2, address="192.0.2.2"))
     daemon = start_daemon(Config(nodes=nodes, quorum={"wait_for_all": 1}))
     remedy = re.search(r"votequorum-ipc (cmap set .*)", status(daemon)["reason"])
@@ -175,7 +175,7 @@ def test_undecodable_address_is_not_resolved() -> None:
     assert status_command.with_resolved_names(cluster).names == {1: "127.0.0.\udcff", 2: "localhost"}
 
 
-def test_partial_status_without_provider(
+def test_status_is_partial_without_provider(
     start_daemon: StartDaemon,
 ) -> None:
     """corosync-quorumtool prints nothing in this case."""
@@ -255,7 +255,7 @@ def test_wait_for_option_retries_without_daemon() -> None:
     )
 
 
-def test_slow_dns_lookup_keeps_other_names(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_slow_dns_lookup_affects_only_one_node(monkeypatch: pytest.MonkeyPatch) -> None:
     release = threading.Event()
 
     def getnameinfo(address, flags):
@@ -274,7 +274,7 @@ def test_slow_dns_lookup_keeps_other_names(monkeypatch: pytest.MonkeyPatch) -> N
 
 
 @pytest.mark.parametrize("address", ["@{service}", "@votequorum", "@quorum", "@cfg"])
-def test_any_service_address_gives_full_status(shm_daemon: Daemon, address: str) -> None:
+def test_address_of_any_service_is_accepted(shm_daemon: Daemon, address: str) -> None:
     # On a busy machine, the statistics can change between runs, and `status` may not wait long enough for the
     # links.
     moving = {"time": None, "totem": None, "scheduling_misses": None}

@@ -65,7 +65,7 @@ def record_calls(path: Path, durations: list[float], *problems: str, response: b
     return path
 
 
-def test_changes_option_shows_program_once():
+def test_changes_option_prints_caller_once():
     introduction, change = replay_lines("quorumtool", "--changes")
     assert introduction.split(maxsplit=1)[1].startswith("+ corosync-quorumtool -e 1")
     assert "votequorum.setexpected(expected votes 1) = OK" in change
@@ -88,13 +88,13 @@ def test_replay_uses_recorded_times(tmp_path):
     assert lines[0].endswith("votequorum.getinfo(nodeid 1) = (not in this file)")
 
 
-def test_errors_filter_shows_only_failed_calls():
+def test_errors_option_shows_only_failed_calls():
     found = replay_json("cmapctl", "--errors")
     assert {each["error"] for each in found} == {"NOT_EXIST"}
     assert {each["call"] for each in found} == {"get"}
 
 
-def test_errors_filter_shows_refused_connections(tmp_path):
+def test_errors_option_shows_refused_clients(tmp_path):
     path = record_calls(tmp_path / "file", [0], "was refused")
     output = CliRunner().invoke(app, ["trace", "--errors", "--read", str(path)]).output
     assert "was refused" in output
@@ -106,7 +106,7 @@ def test_service_and_client_filters():
     assert {(each["program"], each["service"]) for each in found} == {("pacemaker-attrd", "cpg")}
 
 
-def test_slow_filter_hides_fast_calls(tmp_path):
+def test_slow_option_hides_fast_calls(tmp_path):
     path = record_calls(
         tmp_path / "file", [0.1, 0.5, 0.4, 1], response=votequorum.GETINFO_RESPONSE.encode(**RESPONSE)
     )
@@ -122,7 +122,7 @@ def test_summary_starts_with_most_frequent():
     assert most_frequent.split() == [str(len(gets)), "0", "corosync-quorumtool", "cmap.get"]
 
 
-def test_read_rejects_non_pcap_file(tmp_path):
+def test_non_pcap_file_is_rejected(tmp_path):
     path = tmp_path / "file"
     path.write_text("text")
     result = CliRunner().invoke(app, ["trace", "--read", str(path)])
@@ -130,7 +130,7 @@ def test_read_rejects_non_pcap_file(tmp_path):
     assert "not a pcap or pcapng file" in result.output
 
 
-def test_read_and_write_same_file_fails(tmp_path):
+def test_overwriting_input_file_is_rejected(tmp_path):
     path = tmp_path / "file"
     Recorder(path).close()
     before = path.read_bytes()
@@ -191,7 +191,7 @@ def test_wireshark_dissects_large_message(tmp_path, tshark_with_lua):
     assert done.stdout.splitlines()[1:] == ["mcast request", "request, continued", "mcast request"]
 
 
-def test_wireshark_shows_other_services(tmp_path, tshark_with_lua):
+def test_wireshark_shows_non_corosync_services(tmp_path, tshark_with_lua):
     script = tmp_path / "corosync.lua"
     script.write_text(CliRunner().invoke(app, ["trace", "--dissector"]).output)
     recorder = Recorder(tmp_path / "file")
@@ -268,7 +268,7 @@ def test_live_trace_matches_its_replay(shm_daemon, tmp_path):
     assert line in again.splitlines()
 
 
-def test_traces_simulated_daemon(tmp_path):
+def test_simulated_daemon_can_be_traced(tmp_path):
     with (
         simulated_cluster_in_thread(1) as cluster,
         Tracing(tmp_path, "--address", cluster.address(1)) as tracing,
@@ -291,7 +291,7 @@ class Echo(Service):
 
 
 @pytest.mark.parametrize("prefix", ["", "mine-"])
-async def test_other_service_recording_is_readable(tmp_path, prefix):
+async def test_non_corosync_service_can_be_recorded(tmp_path, prefix):
     """libqb names the rings after the socket, which differs from the service if the address has a prefix."""
     service = f"echo_service-{os.getpid()}"
     address = f"@{prefix}{{service}}"
@@ -334,7 +334,7 @@ def test_unrequested_services_may_be_absent(tmp_path, monkeypatch):
             assert tracing.end() == 0
 
 
-def test_no_daemon_leaves_file_unchanged(host, tmp_path):
+def test_output_file_is_kept_if_daemon_is_down(host, tmp_path):
     kept = tmp_path / "kept"
     kept.write_text("before")
     result = on_host(host, "trace", "--write", str(kept))
@@ -348,13 +348,14 @@ def test_unwritable_file_is_reported(shm_daemon):
     assert result.stderr.endswith("No such file or directory: '/nowhere/file'\n")
 
 
-def test_unprivileged_user_gets_advice(shm_daemon):
+def test_non_root_user_is_told_to_run_as_root(shm_daemon):
     result = as_nobody(shm_daemon, "trace")
     assert (result.returncode, result.stdout) == (1, "")
     assert "Run as root" in result.stderr
 
 
-def test_socket_transport_suggests_strace(socket_daemon):
+def test_socket_transport_is_not_supported(socket_daemon):
+    """The error message suggests strace instead."""
     result = votequorum_ipc(socket_daemon, "trace")
     assert (result.returncode, result.stdout) == (1, "")
     assert "strace -xx" in result.stderr

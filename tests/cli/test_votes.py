@@ -95,7 +95,7 @@ def test_rejection_prints_reason_and_exits_1(
     assert quorumtool.parsed_status(daemon) == before
 
 
-def test_setexpected_errors_name_the_limit(
+def test_setexpected_error_shows_valid_limit(
     cluster3: Cluster,
 ) -> None:
     below, above = (votequorum_ipc(cluster3[1], "setexpected", votes) for votes in ("2", "6"))
@@ -112,7 +112,7 @@ def test_setexpected_errors_name_the_limit(
     assert votequorum_ipc(cluster3[1], "setexpected", "5").returncode == 0
 
 
-def test_missing_provider_gets_advice(start_daemon: StartDaemon) -> None:
+def test_missing_provider_is_reported(start_daemon: StartDaemon) -> None:
     result = votequorum_ipc(start_daemon(Config(provider=None)), "setexpected", "3")
     assert (result.returncode, result.stdout) == (1, "")
     assert "provider: corosync_votequorum" in result.stderr

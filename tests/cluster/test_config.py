@@ -68,7 +68,7 @@ DISABLED = {"tie_breaker": TieBreaker.NONE}
         (ClusterConfig.of(2, two_node=True, device=DeviceConfig(model="")), {"has_device": False}),
     ],
 )
-def test_effective_rules_follow_from_options(config: ClusterConfig, rules: dict[str, object]) -> None:
+def test_options_determine_quorum_rules(config: ClusterConfig, rules: dict[str, object]) -> None:
     effective = effective_rules(config)
     assert {name: getattr(effective, name) for name in rules} == rules
 

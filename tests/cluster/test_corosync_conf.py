@@ -88,7 +88,8 @@ def test_missing_provider_warns() -> None:
     assert parse_corosync_conf(CONF).warnings == ()
 
 
-async def test_simulator_defaults_are_not_ignored() -> None:
+async def test_simulator_defaults_count_as_supported() -> None:
+    """A setting is not listed as ignored if the simulator uses the same value."""
     text = CONF.replace("version: 2", "version: 2\n transport: knet")
     assert parse_corosync_conf(text).ignored == ()
     async with simulated_cluster(nodes=1) as cluster:
@@ -119,7 +120,7 @@ def test_parsing_is_linear_in_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
     assert 100 <= parse.call_count <= 300
 
 
-def test_partial_device_or_tie_breaker_is_ignored() -> None:
+def test_incomplete_quorum_options_are_ignored() -> None:
     """A device without a model is ignored, and auto_tie_breaker_node alone enables nothing."""
     conf = parse_corosync_conf(with_options("auto_tie_breaker_node: 1", "device {", "votes: 1", "}"))
     assert conf.cluster.device is None
@@ -208,7 +209,7 @@ def test_error_has_line_reason_and_remedy(text: str, line: int | None, reason: s
         (CONF.replace("192.0.2.2", "\u201c192.0.2.2\u201d").encode(), "left double quotation mark"),
     ],
 )
-def test_encoding_problem_is_named(content: bytes, cause: str) -> None:
+def test_wrong_encoding_is_reported(content: bytes, cause: str) -> None:
     assert cause in str(refusal(content))
 
 
@@ -229,7 +230,7 @@ def only_warning(conf: CorosyncConf) -> str:
     return warning
 
 
-def test_misplaced_key_warning_suggests_section() -> None:
+def test_warns_about_key_in_wrong_section() -> None:
     conf = parse_corosync_conf(CONF.replace("version: 2", "version: 2\n two_node: 1"))
     assert not conf.cluster.two_node
     assert "line 3: totem.two_node" in only_warning(conf)
@@ -270,7 +271,8 @@ def test_udpu_derives_node_ids_from_addresses() -> None:
     assert "derives a missing id from the node's IP address" in only_warning(named)
 
 
-def test_host_dependent_checks_are_listed() -> None:
+def test_skipped_checks_are_listed() -> None:
+    """The parser skips checks that depend on the host, such as whether a file or a user exists."""
     text = CONF.replace("version: 2", "version: 2\n secauth: on").replace("192.0.2.2", "second")
     conf = parse_corosync_conf(
         text + "uidgid {\n uid: hacluster\n}\nlogging {\n logfile: /var/log/c.log\n}\n"

@@ -51,7 +51,7 @@ def test_failure_detection_delay(fault, argument):
     assert members(cluster)[2] == members(cluster)[3] == (2, 3)
 
 
-def test_settle_waits_for_timeouts():
+def test_settle_method_waits_for_timeouts():
     cluster = three(token=350)
     cluster.partition({1})
     cluster.settle()
@@ -114,7 +114,7 @@ def test_paused_node_responds_on_resume():
     assert response.value.node_id == 1
 
 
-def test_stale_quorum_after_resume():
+def test_resumed_node_reports_stale_quorum():
     """An isolated node that resumes reports quorum until the consensus timeout expires."""
     cluster = three()
     cluster.pause(1)

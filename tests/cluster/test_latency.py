@@ -67,7 +67,9 @@ def test_registration_completes_after_disconnect() -> None:
     assert info(cluster, 1).qdevice_name == "one"
 
 
-def test_seed_decides_registration_race() -> None:
+def test_race_outcome_depends_on_seed() -> None:
+    """Two nodes register devices with different names concurrently; all nodes agree on one."""
+
     def winner(seed: int) -> str:
         cluster = started(DEVICE, Latency(seed=seed))
         for nodeid, name in ((1, "one"), (2, "two")):
@@ -175,7 +177,7 @@ def view(cluster: Cluster) -> dict[int, Any]:
 
 
 @given(st.lists(STEPS, max_size=12), st.sampled_from([0.0, 0.001, 0.01]))
-def test_settled_state_matches_no_latency(steps: list[tuple[Any, ...]], leg: float) -> None:
+def test_latency_does_not_change_final_state(steps: list[tuple[Any, ...]], leg: float) -> None:
     """If all delays are equal, multicasts arrive in the order they were sent, as they do without latency."""
     immediate, cluster = (started(ClusterConfig.of(4), each) for each in (None, Latency(leg, leg)))
     for step in steps:

@@ -135,7 +135,9 @@ def test_ring_sequence_is_monotonic(config: ClusterConfig, script: list[tuple[st
 
 
 @given(four_nodes, inputs)
-def test_partition_shares_ring_and_members(config: ClusterConfig, script: list[tuple[str, object]]) -> None:
+def test_nodes_in_partition_agree_on_membership(
+    config: ClusterConfig, script: list[tuple[str, object]]
+) -> None:
     for cluster, _ in play(config, script):
         for members in cluster.partitions():
             rings_ = {(cluster.node(nodeid).ring_id, cluster.node(nodeid).members) for nodeid in members}

@@ -44,7 +44,7 @@ def pair() -> Cluster:
     return cluster_of(2, device=ONE_VOTE)
 
 
-def test_expected_votes_count_unregistered_device() -> None:
+def test_expected_votes_include_device() -> None:
     """The device's vote counts toward the expected votes before the device registers."""
     assert (info(pair(), 1).node_expected_votes, info(pair(), 1).total_votes) == (3, 2)
 
@@ -190,7 +190,7 @@ def test_unregister_clears_vote_and_name() -> None:
     assert cluster.next_deadline() is None
 
 
-def test_name_kept_while_peer_has_device() -> None:
+def test_name_is_kept_while_peer_has_device() -> None:
     cluster = pair()
     register(cluster, 1)
     register(cluster, 2)
@@ -220,7 +220,7 @@ def test_joining_node_learns_device_name() -> None:
     assert info(cluster, 2).qdevice_name == DEVICE
 
 
-def test_master_wins_makes_minority_quorate() -> None:
+def test_master_wins_flag_makes_minority_quorate() -> None:
     cluster = started(ClusterConfig.of(5, device=ONE_VOTE))
     conn = live_device(cluster, 1)
     cluster.kill(3, 4, 5)
@@ -230,7 +230,7 @@ def test_master_wins_makes_minority_quorate() -> None:
     assert quorate(cluster) == {1}
 
 
-def test_master_wins_can_be_withdrawn() -> None:
+def test_master_wins_flag_can_be_cleared() -> None:
     cluster = started(ClusterConfig.of(5, device=ONE_VOTE))
     conn = live_device(cluster, 1)
     cluster.kill(2, 3, 4, 5)
@@ -240,7 +240,7 @@ def test_master_wins_can_be_withdrawn() -> None:
     assert quorate(cluster) == set()
 
 
-def test_master_wins_needs_device_vote() -> None:
+def test_master_wins_flag_requires_device_vote() -> None:
     cluster = started(ClusterConfig.of(5, device=ONE_VOTE))
     conn = live_device(cluster, 1)
     cluster.kill(2, 3, 4, 5)
@@ -300,7 +300,7 @@ def test_unregister_completes_sync() -> None:
     assert not cluster.is_synchronising(1)
 
 
-def test_killing_device_node_completes_sync() -> None:
+def test_sync_ends_when_node_with_device_dies() -> None:
     cluster = cluster_of(3, device=ONE_VOTE)
     live_device(cluster, 1)
     cluster.kill(3)
@@ -343,7 +343,7 @@ def device_votes(cluster: Cluster) -> list[int]:
     return [info(cluster, nodeid).qdevice_votes for nodeid in cluster.nodes]
 
 
-def test_higher_device_votes_propagate_on_heal() -> None:
+def test_higher_device_votes_win_after_merge() -> None:
     assert device_votes(split_and_set(1, to=2)) == [2, 2, 2, 2, 2]
 
 
@@ -352,7 +352,7 @@ def test_rejoining_node_restores_old_votes() -> None:
     assert device_votes(split_and_set(2, to=1)) == [2, 2, 2, 2, 2]
 
 
-def test_device_votes_drop_only_on_inquorate_node() -> None:
+def test_only_inquorate_node_lowers_device_votes() -> None:
     """The device's votes decrease only on an inquorate node that hears from a quorate node.
 
     Node 1 announces the old, higher votes, and quorate nodes always accept an increase.

@@ -36,14 +36,14 @@ def test_reload_updates_votes_on_all_nodes() -> None:
     assert info(cluster, 1).quorum == 3
 
 
-def test_reload_publishes_two_node() -> None:
+def test_reload_updates_two_node_cmap_key() -> None:
     cluster = cluster_of(2)
     assert value(cluster, "two_node") == 0
     cluster.reload(replace(cluster.config, two_node=True))
     assert value(cluster, "two_node") == 1
 
 
-def test_reload_updates_qdevice_can_operate_key() -> None:
+def test_reload_updates_qdevice_cmap_key() -> None:
     cluster = cluster_of(3)
     assert value(cluster, "qdevice_can_operate") is None
     cluster.reload(replace(cluster.config, device=DeviceConfig(votes=1)))
@@ -52,7 +52,7 @@ def test_reload_updates_qdevice_can_operate_key() -> None:
     assert value(cluster, "qdevice_can_operate") == 0
 
 
-def test_removing_two_node_ends_wait_for_all() -> None:
+def test_disabling_two_node_clears_wait_for_all() -> None:
     cluster = Cluster(ClusterConfig.of(2, two_node=True))
     cluster.up(1)
     assert value(cluster, "wait_for_all_status") == 1
@@ -70,7 +70,7 @@ def test_disabled_device_can_only_unregister() -> None:
     assert error(cluster, 1, QdeviceUnregister(DEVICE)) is CsErrorCode.OK
 
 
-def test_device_can_register_after_unregister() -> None:
+def test_device_can_be_registered_again() -> None:
     cluster = cluster_of(2, device=DeviceConfig(votes=1))
     for _ in range(2):
         register(cluster, 1)
@@ -83,7 +83,8 @@ def test_setvotes_is_allowed_with_two_node() -> None:
     assert (info(cluster, 1, of=2).node_votes, info(cluster, 1).total_votes) == (2, 3)
 
 
-def test_disconnect_keeps_other_responses() -> None:
+def test_disconnect_drops_only_its_own_responses() -> None:
+    """Responses that are deferred during synchronization still reach the remaining client."""
     cluster = cluster_of(2, device=DeviceConfig(votes=1))
     device = live_device(cluster, 1)
     clients = [cluster.connect(1, ServiceKind.QUORUM) for _ in range(2)]

@@ -77,7 +77,7 @@ def test_getinfo_fields() -> None:
     )
 
 
-def test_getinfo_option_flags() -> None:
+def test_getinfo_reports_enabled_options() -> None:
     cluster = cluster_of(
         4, wait_for_all=True, last_man_standing=True, auto_tie_breaker=TieBreaker.LOWEST, allow_downscale=True
     )
@@ -118,7 +118,7 @@ def test_setexpected_below_total_votes_fails() -> None:
     assert error(cluster_of(3), 1, SetExpected(2)) is CsErrorCode.INVALID_PARAM
 
 
-def test_setexpected_rejects_quorum_loss() -> None:
+def test_setexpected_cannot_cause_quorum_loss() -> None:
     assert error(cluster_of(3), 1, SetExpected(6)) is CsErrorCode.INVALID_PARAM
 
 
@@ -155,13 +155,13 @@ def test_setvotes_fails_for_unknown_node() -> None:
     assert error(cluster_of(3), 1, SetVotes(9, 1)) is CsErrorCode.NAME_NOT_FOUND
 
 
-def test_setvotes_rejects_quorum_loss() -> None:
+def test_setvotes_cannot_cause_quorum_loss() -> None:
     cluster = started(ClusterConfig((NodeConfig(1), NodeConfig(2, votes=3), NodeConfig(3))))
     assert error(cluster, 1, SetVotes(2, 0)) is CsErrorCode.INVALID_PARAM
     assert info(cluster, 1, of=2).node_votes == 3
 
 
-def test_setvotes_node_0_sets_device_votes() -> None:
+def test_setvotes_treats_node_0_as_the_device() -> None:
     cluster = cluster_of(3, device=DeviceConfig(votes=1))
     assert error(cluster, 1, SetVotes(0, 2)) is CsErrorCode.OK
     assert info(cluster, 3).qdevice_votes == 2
@@ -188,14 +188,14 @@ def test_trackstart_sends_state_first(flags: TrackFlags) -> None:
     ]
 
 
-def test_track_changes_only_skips_initial_state() -> None:
+def test_changes_only_flag_omits_initial_state() -> None:
     cluster = cluster_of(1)
     conn = cluster.connect(1, ServiceKind.VOTEQUORUM)
     request = TrackStart(TrackFlags.CHANGES_ONLY, 7)
     assert cluster.request(conn, request) == [(conn, Response(request))]
 
 
-def test_track_current_ignores_changes() -> None:
+def test_current_flag_does_not_track_changes() -> None:
     cluster = cluster_of(2)
     client = tracker(cluster, 1, flags=TrackFlags.CURRENT)
     assert sent_to(client, cluster.kill(2)) == []
@@ -267,7 +267,7 @@ def test_getquorate() -> None:
     assert response_to(cluster.request(conn, GetQuorate()), conn).value is False
 
 
-def test_gettype_returns_quorum_set() -> None:
+def test_gettype_reports_that_quorum_is_configured() -> None:
     cluster = cluster_of(1)
     conn = cluster.connect(1, ServiceKind.QUORUM)
     assert response_to(cluster.request(conn, GetType()), conn).value is QuorumType.SET
@@ -288,7 +288,7 @@ def test_model_1_membership_events() -> None:
     ]
 
 
-def test_returning_nodes_count_as_joined() -> None:
+def test_merged_nodes_are_reported_as_joined() -> None:
     cluster = cluster_of(3)
     cluster.partition({1}, {2, 3})
     one, two = quorum_client(cluster, 1, model=1), quorum_client(cluster, 2, model=1)
@@ -300,7 +300,8 @@ def test_returning_nodes_count_as_joined() -> None:
     ]
 
 
-def test_superseded_change_skips_quorum_event() -> None:
+def test_overlapping_changes_send_one_quorum_event() -> None:
+    """A second membership change during synchronization supersedes the first."""
     cluster = cluster_of(3, device=DeviceConfig(votes=1))
     live_device(cluster, 1)
     client = tracker(cluster, 1)
@@ -353,7 +354,7 @@ def test_quorum_rejects_unknown_request() -> None:
 # -- connections -----------------------------------------------------------------------------------------
 
 
-def test_kill_closes_connections() -> None:
+def test_killed_node_closes_its_connections() -> None:
     cluster = cluster_of(2)
     conn = tracker(cluster, 1)
     assert sent_to(conn, cluster.kill(1)) == [ConnectionClosed()]
@@ -424,7 +425,7 @@ def test_token_loss_forms_new_ring() -> None:
     assert (cluster.node(1).ring_id, cluster.node(1).members) == (RingId(1, 13), (1, 2, 3))
 
 
-def test_unlisted_nodes_form_one_partition() -> None:
+def test_partition_keeps_remaining_nodes_together() -> None:
     cluster = cluster_of(4)
     cluster.partition({2})
     assert cluster.partitions() == [(1, 3, 4), (2,)]
@@ -447,12 +448,12 @@ def test_unconfigured_node_is_rejected() -> None:
         cluster_of(3).up(9, 4)
 
 
-def test_advance_rejects_negative_time() -> None:
+def test_clock_cannot_go_backwards() -> None:
     with pytest.raises(ValueError, match="must not be negative"):
         cluster_of(1).advance(-1)
 
 
-def test_advance_has_no_rounding_error() -> None:
+def test_clock_has_no_rounding_error() -> None:
     cluster = cluster_of(1)
     for _ in range(10):
         cluster.advance(0.1)
@@ -468,7 +469,7 @@ def runtime(cluster: Cluster, nodeid: int) -> dict[str, RuntimeValue]:
     return {key.removeprefix(prefix): value for key, value in cluster.node(nodeid).runtime.items()}
 
 
-def test_runtime_keys_of_plain_node() -> None:
+def test_default_runtime_cmap_keys() -> None:
     assert runtime(cluster_of(3), 2) == {
         "this_node_id": RuntimeValue(ValueType.UINT32, 2),
         "ev_barrier": RuntimeValue(ValueType.UINT32, 3),
@@ -478,13 +479,13 @@ def test_runtime_keys_of_plain_node() -> None:
     }
 
 
-def test_lowest_node_id_key_needs_quorum() -> None:
+def test_lowest_node_id_is_unset_without_quorum() -> None:
     cluster = Cluster(ClusterConfig.of(3))
     cluster.up(1)
     assert "lowest_node_id" not in runtime(cluster, 1)
 
 
-def test_wait_for_all_status_key() -> None:
+def test_wait_for_all_status_is_1_until_all_join() -> None:
     cluster = Cluster(ClusterConfig.of(2, two_node=True))
     cluster.up(1)
     assert runtime(cluster, 1)["wait_for_all_status"] == RuntimeValue(ValueType.UINT8, 1)
@@ -492,7 +493,7 @@ def test_wait_for_all_status_key() -> None:
     assert runtime(cluster, 1)["wait_for_all_status"] == RuntimeValue(ValueType.UINT8, 0)
 
 
-def test_tie_breaker_and_device_keys() -> None:
+def test_quorum_options_add_runtime_cmap_keys() -> None:
     breaker = runtime(cluster_of(2, auto_tie_breaker=(2, 1), expected_votes_tracking=True), 1)
     assert breaker["atb_type"] == RuntimeValue(ValueType.UINT32, 3)
     assert breaker["ev_tracking_barrier"] == RuntimeValue(ValueType.UINT32, 2)
@@ -501,5 +502,6 @@ def test_tie_breaker_and_device_keys() -> None:
 
 
 @pytest.mark.parametrize("request_", [QdeviceGetExtraInfo(1), QdeviceSetExtraInfo(b"x"), UnknownRequest(99)])
-def test_requests_newer_than_3_1_7_fail(request_):
+def test_unsupported_requests_are_rejected(request_):
+    """The simulator models corosync 3.1.7, which predates the extra info requests."""
     assert error(cluster_of(1), 1, request_) is CsErrorCode.INVALID_PARAM

@@ -43,13 +43,13 @@ def test_heal_restores_quorum() -> None:
     assert quorate(cluster) == {1, 2, 3}
 
 
-def test_no_provider_is_always_quorate() -> None:
+def test_nodes_are_always_quorate_without_provider() -> None:
     cluster = cluster_of(3, provider="")
     cluster.partition({1}, {2, 3})
     assert quorate(cluster) == {1, 2, 3}
 
 
-def test_quorate_once_majority_starts() -> None:
+def test_cluster_is_quorate_once_majority_is_up() -> None:
     cluster = Cluster(ClusterConfig.of(3))
     cluster.up(1)
     assert quorate(cluster) == set()
@@ -57,7 +57,7 @@ def test_quorate_once_majority_starts() -> None:
     assert quorate(cluster) == {1, 2}
 
 
-def test_expected_votes_grow_with_total() -> None:
+def test_expected_votes_are_raised_to_total_votes() -> None:
     cluster = cluster_of(5, expected_votes=2)
     assert (info(cluster, 1).highest_expected, info(cluster, 1).quorum) == (5, 3)
 
@@ -84,7 +84,7 @@ def test_lost_node_is_marked_dead() -> None:
 # -- two_node --------------------------------------------------------------------------------------------
 
 
-def test_two_node_both_sides_stay_quorate() -> None:
+def test_two_node_keeps_both_halves_quorate() -> None:
     cluster = cluster_of(2, two_node=True)
     cluster.partition({1}, {2})
     assert quorate(cluster) == {1, 2}
@@ -96,7 +96,8 @@ def test_two_node_implies_wait_for_all() -> None:
     assert quorate(cluster) == set()
 
 
-def test_lone_node_quorate_without_wait_for_all() -> None:
+def test_two_node_allows_disabling_wait_for_all() -> None:
+    """Without wait_for_all, the first node is quorate as soon as it starts."""
     cluster = Cluster(ClusterConfig.of(2, two_node=True, wait_for_all=False))
     cluster.up(1)
     assert quorate(cluster) == {1}
@@ -110,19 +111,19 @@ def test_two_node_is_ignored_with_three_members() -> None:
 # -- wait_for_all ----------------------------------------------------------------------------------------
 
 
-def test_wait_for_all_blocks_first_majority() -> None:
+def test_wait_for_all_needs_all_nodes_at_startup() -> None:
     cluster = Cluster(ClusterConfig.of(3, wait_for_all=True))
     cluster.up(1, 2)
     assert quorate(cluster) == set()
 
 
-def test_wait_for_all_tolerates_later_loss() -> None:
+def test_wait_for_all_keeps_quorum_if_a_node_dies() -> None:
     cluster = cluster_of(3, wait_for_all=True)
     cluster.kill(3)
     assert quorate(cluster) == {1, 2}
 
 
-def test_wait_for_all_rearms_on_quorum_loss() -> None:
+def test_wait_for_all_applies_after_quorum_loss() -> None:
     cluster = cluster_of(5, wait_for_all=True)
     cluster.partition({1, 2}, {3, 4, 5})
     cluster.kill(5)
@@ -138,7 +139,7 @@ def test_wait_for_all_ends_when_all_rejoin() -> None:
     assert quorate(cluster) == {1, 2, 3}
 
 
-def test_wait_for_all_skipped_if_peers_quorate() -> None:
+def test_joining_quorate_nodes_skips_wait_for_all() -> None:
     """A node that joins a quorate partition need not wait for the missing nodes."""
     cluster = cluster_of(5, wait_for_all=True)
     cluster.kill(4, 5)
@@ -157,21 +158,21 @@ def test_cancel_wait_for_all() -> None:
 # -- last_man_standing -----------------------------------------------------------------------------------
 
 
-def test_last_man_window_lowers_expected_votes() -> None:
+def test_last_man_standing_lowers_expected_votes() -> None:
     cluster = cluster_of(8, last_man_standing=True)
     cluster.kill(6, 7, 8)
     cluster.advance(10)
     assert (info(cluster, 1).node_expected_votes, info(cluster, 1).quorum) == (5, 3)
 
 
-def test_last_man_waits_for_window() -> None:
+def test_last_man_standing_waits_for_its_window() -> None:
     cluster = cluster_of(8, last_man_standing=True)
     cluster.kill(6, 7, 8)
     cluster.advance(9.999)
     assert info(cluster, 1).quorum == 5
 
 
-def test_last_man_shrinks_to_two_nodes() -> None:
+def test_last_man_standing_stops_at_two_nodes() -> None:
     cluster = cluster_of(8, last_man_standing=True)
     for lost in ((6, 7, 8), (4, 5), (3,)):
         cluster.kill(*lost)
@@ -181,7 +182,8 @@ def test_last_man_shrinks_to_two_nodes() -> None:
     assert quorate(cluster) == set()
 
 
-def test_last_man_and_tie_breaker_allow_one_node() -> None:
+def test_tie_breaker_keeps_last_node_quorate() -> None:
+    """With a tie breaker, last_man_standing can shrink the cluster to a single node."""
     cluster = cluster_of(4, last_man_standing=True, auto_tie_breaker=TieBreaker.LOWEST)
     for lost in (4, 3, 2):
         cluster.kill(lost)
@@ -189,7 +191,7 @@ def test_last_man_and_tie_breaker_allow_one_node() -> None:
     assert (quorate(cluster), info(cluster, 1).quorum) == ({1}, 1)
 
 
-def test_last_man_window_restarts_on_loss() -> None:
+def test_node_loss_resets_last_man_standing_timer() -> None:
     cluster = cluster_of(8, last_man_standing=True)
     cluster.kill(8)
     cluster.advance(6)
@@ -197,19 +199,19 @@ def test_last_man_window_restarts_on_loss() -> None:
     assert cluster.next_deadline() == 16
 
 
-def test_last_man_window_needs_quorum() -> None:
+def test_last_man_standing_requires_quorum() -> None:
     cluster = cluster_of(8, last_man_standing=True)
     cluster.kill(4, 5, 6, 7, 8)
     assert cluster.next_deadline() is None
 
 
-def test_last_man_window_is_configurable() -> None:
+def test_last_man_standing_window_is_configurable() -> None:
     cluster = cluster_of(3, last_man_standing=True, last_man_standing_window=2500)
     cluster.kill(3)
     assert cluster.next_deadline() == 2.5
 
 
-def test_last_man_disabled_by_uneven_votes() -> None:
+def test_weighted_votes_disable_last_man_standing() -> None:
     nodes = (NodeConfig(1), NodeConfig(2), NodeConfig(3, votes=2))
     cluster = started(ClusterConfig(nodes, last_man_standing=True))
     assert InfoFlags.LAST_MAN_STANDING not in info(cluster, 1).flags
@@ -236,14 +238,14 @@ def test_tie_breaker_decides_even_split(tie_breaker: TieBreaker | tuple[int, ...
     assert quorate(cluster) == winners
 
 
-def test_tie_breaker_lowest_and_highest() -> None:
+def test_tie_breaker_prefers_lowest_or_highest_id() -> None:
     for tie_breaker, winners in ((TieBreaker.LOWEST, {1, 2}), (TieBreaker.HIGHEST, {3, 4})):
         cluster = cluster_of(4, auto_tie_breaker=tie_breaker)
         cluster.partition({1, 2}, {3, 4})
         assert quorate(cluster) == winners
 
 
-def test_tie_breaker_list_prefers_first() -> None:
+def test_tie_breaker_prefers_first_listed_node() -> None:
     """A later node in the list does not count while an earlier node may be in the other half."""
     cluster = cluster_of(4, auto_tie_breaker=(1, 3))
     cluster.partition({1, 2}, {3, 4})
@@ -257,7 +259,7 @@ def test_tie_breaker_list_skips_down_node() -> None:
     assert quorate(cluster) == {3, 4}
 
 
-def test_tie_breaker_ignored_in_odd_split() -> None:
+def test_tie_breaker_does_not_override_majority() -> None:
     cluster = cluster_of(5, auto_tie_breaker=TieBreaker.LOWEST, wait_for_all=True)
     cluster.partition({1, 2}, {3, 4, 5})
     assert quorate(cluster) == {3, 4, 5}
@@ -295,27 +297,29 @@ def test_downscale_stops_at_configured_size() -> None:
     assert info(cluster, 1).quorum == 3
 
 
-def test_leave_equals_kill_without_downscale() -> None:
+def test_downscale_is_disabled_by_default() -> None:
+    """Without allow_downscale, a clean shutdown has the same effect on votes as a crash."""
     left, killed = cluster_of(5), cluster_of(5)
     left.leave(4, 5)
     killed.kill(4, 5)
     assert info(left, 1) == info(killed, 1)
 
 
-def test_tracked_votes_survive_restart() -> None:
+def test_stored_expected_votes_are_read_at_startup() -> None:
     cluster = Cluster(ClusterConfig.of(3, expected_votes_tracking=True))
     cluster.disks[1].tracked_expected_votes = 7
     cluster.up(1)
     assert info(cluster, 1).node_expected_votes == 7
 
 
-def test_tracked_votes_are_stored() -> None:
+def test_expected_votes_are_stored_on_disk() -> None:
     cluster = cluster_of(3, expected_votes_tracking=True)
     assert {disk.tracked_expected_votes for disk in cluster.disks.values()} == {3}
 
 
 @pytest.mark.parametrize(("tracking", "expected", "quorum"), [(False, 3, 2), (True, 5, 3)])
-def test_tracked_votes_cannot_be_lowered(tracking: bool, expected: int, quorum: int) -> None:
+def test_stored_expected_votes_cannot_be_lowered(tracking: bool, expected: int, quorum: int) -> None:
+    """With expected_votes_tracking, setexpected succeeds but cannot go below the stored value."""
     cluster = cluster_of(5, expected_votes_tracking=tracking)
     cluster.kill(4, 5)
     assert error(cluster, 1, SetExpected(3)) is CsErrorCode.OK

@@ -93,7 +93,7 @@ async def test_getinfo(cluster: SimulatedCluster) -> None:
     await assert_raises(NotExist, vq.getinfo(9))
 
 
-async def test_vote_changes_notify_other_nodes(cluster: SimulatedCluster) -> None:
+async def test_vote_changes_are_visible_on_other_nodes(cluster: SimulatedCluster) -> None:
     one, two = await cluster.connect(1), await cluster.connect(2)
     await two.trackstart(flags=TrackFlags.CHANGES_ONLY, context=5)
     await one.setvotes(2, 4)
@@ -119,7 +119,7 @@ async def test_trackstart_and_trackstop(cluster: SimulatedCluster) -> None:
     assert delivered(vq) == []
 
 
-async def test_partition_notifies_before_returning(cluster: SimulatedCluster) -> None:
+async def test_partition_delivers_events_immediately(cluster: SimulatedCluster) -> None:
     one, two = await cluster.connect(1), await cluster.connect(2)
     for vq in (one, two):
         await vq.trackstart(flags=TrackFlags.CHANGES_ONLY)
@@ -137,7 +137,7 @@ async def test_partition_notifies_before_returning(cluster: SimulatedCluster) ->
     ]
 
 
-async def test_concurrent_tasks_share_handle(cluster: SimulatedCluster) -> None:
+async def test_concurrent_tasks_can_share_a_client(cluster: SimulatedCluster) -> None:
     vq = await cluster.connect(1)
     seen = []
 
@@ -152,7 +152,7 @@ async def test_concurrent_tasks_share_handle(cluster: SimulatedCluster) -> None:
     assert all(asked == answered for asked, answered in seen)
 
 
-async def test_handle_survives_cancellation(cluster: SimulatedCluster) -> None:
+async def test_client_is_usable_after_cancellation(cluster: SimulatedCluster) -> None:
     vq = await cluster.connect(1)
     chance = random.Random(1)
 
@@ -168,7 +168,7 @@ async def test_handle_survives_cancellation(cluster: SimulatedCluster) -> None:
         assert (await vq.getinfo(2)).node_id == 2
 
 
-async def test_extra_info_calls_are_rejected(
+async def test_qdevice_extra_info_is_unsupported(
     cluster: SimulatedCluster,
 ) -> None:
     """The simulated corosync predates these calls, and treats them like any unknown message."""
@@ -189,7 +189,7 @@ async def polled(vq: Votequorum, name: str = "D", cast_vote: bool = True) -> Rin
     return ring_id
 
 
-async def test_silent_device_vote_expires(pair: SimulatedCluster) -> None:
+async def test_device_expires_when_polling_stops(pair: SimulatedCluster) -> None:
     vq = await pair.connect(1)
     await assert_raises(NotExist, vq.qdevice_unregister("D"))
     await vq.qdevice_register("D")
@@ -208,7 +208,7 @@ async def test_silent_device_vote_expires(pair: SimulatedCluster) -> None:
     assert (await vq.getinfo()).qdevice_name == ""
 
 
-async def test_keep_time_advances_simulated_time(
+async def test_simulated_time_can_follow_trio_clock(
     pair: SimulatedCluster, autojump_clock: trio.testing.MockClock
 ) -> None:
     vq = await pair.connect(1)
@@ -224,7 +224,7 @@ async def test_keep_time_advances_simulated_time(
         nursery.cancel_scope.cancel()
 
 
-async def test_only_votequorum_responds_in_sync(pair: SimulatedCluster) -> None:
+async def test_only_votequorum_responds_while_syncing(pair: SimulatedCluster) -> None:
     vq, quorum = await pair.connect(1), await pair.connect_quorum(1)
     await vq.qdevice_register("D")
     await polled(vq)
@@ -272,7 +272,7 @@ async def test_quorum_events_depend_on_api_model(cluster: SimulatedCluster) -> N
 # --- cmap and cfg ---
 
 
-async def test_cmap_reads_lists_and_tracks_keys(cluster: SimulatedCluster) -> None:
+async def test_cmap_keys_can_be_read_and_tracked(cluster: SimulatedCluster) -> None:
     async with await Cmap.initialize(address=cluster.address(2)) as cmap:
         assert await cmap.get("totem.cluster_name") == "simulated"
         assert await cmap.get("nodelist.local_node_pos") == 1
@@ -333,7 +333,7 @@ async def test_cfg_local_node_and_addresses(cluster: SimulatedCluster) -> None:
 
 
 @pytest.mark.parametrize("end", ["kill", "leave"])
-async def test_node_down_disconnects_clients(cluster: SimulatedCluster, end: str) -> None:
+async def test_stopped_node_disconnects_its_clients(cluster: SimulatedCluster, end: str) -> None:
     vq = await cluster.connect(2)
     await vq.trackstart(flags=TrackFlags.CHANGES_ONLY)
     getattr(cluster, end)(2)
@@ -345,7 +345,7 @@ async def test_node_down_disconnects_clients(cluster: SimulatedCluster, end: str
     assert (await (await cluster.connect(2)).getinfo()).node_id == 2
 
 
-async def test_node_kill_fails_pending_call(pair: SimulatedCluster) -> None:
+async def test_pending_call_raises_if_node_is_killed(pair: SimulatedCluster) -> None:
     vq, quorum = await pair.connect(1), await pair.connect_quorum(1)
     await vq.qdevice_register("D")
     await polled(vq)
@@ -356,7 +356,7 @@ async def test_node_kill_fails_pending_call(pair: SimulatedCluster) -> None:
         pair.kill(1)
 
 
-async def test_cluster_exit_closes_handles(transport: TransportName) -> None:
+async def test_clients_are_closed_with_the_cluster(transport: TransportName) -> None:
     async with simulated_cluster(2, transport=transport) as cluster:
         vq = await cluster.connect(1)
     await assert_raises(BadHandle, vq.getinfo())
@@ -374,7 +374,7 @@ async def test_ten_concurrent_clusters(transport: TransportName) -> None:
     assert votes == [2, 3, 4, 2, 2, 4, 2, 3, 4, 2]
 
 
-async def test_exception_propagates_unwrapped(transport: TransportName) -> None:
+async def test_exception_is_not_wrapped_in_a_group(transport: TransportName) -> None:
     with pytest.raises(ZeroDivisionError):
         async with simulated_cluster(2, transport=transport):
             raise ZeroDivisionError

@@ -141,9 +141,10 @@ HARMLESS_CHANGES: dict[str, Callable[[HostileClient], Any]] = {
 
 
 @pytest.mark.parametrize("change", HARMLESS_CHANGES)
-async def test_harmless_tampering_is_ignored(
+async def test_server_tolerates_corrupt_ring_metadata(
     good_client: Votequorum, hostile: HostileClient, change: str
 ) -> None:
+    """The client is still served after tampering that does not affect the messages themselves."""
     ring = Ring.open(hostile.response.request, 8192)
     responses = Ring.open(hostile.response.response, 8192)
     try:
@@ -177,7 +178,7 @@ async def test_one_wakeup_byte_serves_all_requests(hostile: HostileClient, good_
         responses.close()
 
 
-async def test_full_response_ring_is_retried(hostile: HostileClient, good_client: Votequorum) -> None:
+async def test_response_is_retried_if_ring_is_full(hostile: HostileClient, good_client: Votequorum) -> None:
     """The server isn't notified when the response ring has space again, so it has to retry periodically."""
     ring = Ring.open(hostile.response.request, 8192)
     responses = Ring.open(hostile.response.response, 8192)
@@ -215,7 +216,9 @@ async def test_truncated_event_ring_drops_client(
     ]
 
 
-async def test_disconnect_during_request(cluster: SimulatedCluster, good_client: Votequorum) -> None:
+async def test_disconnect_during_request_is_cleaned_up(
+    cluster: SimulatedCluster, good_client: Votequorum
+) -> None:
     for _ in range(20):
         hostile = await HostileClient.connect(cluster)
         hostile.send_request(wire.TRACKSTART.encode(context=0, track_flags=2))
@@ -240,7 +243,7 @@ HANDSHAKES = {
 
 
 @pytest.mark.parametrize("opening", HANDSHAKES)
-async def test_invalid_handshake_is_isolated(
+async def test_bad_handshake_drops_only_its_client(
     cluster: SimulatedCluster, good_client: Votequorum, opening: str
 ) -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as sock:
@@ -334,7 +337,7 @@ async def test_invalid_datagram_size_drops_client(sockets: SimulatedCluster, siz
 
 
 @pytest.mark.real_root
-async def test_other_users_datagrams_are_dropped(
+async def test_datagrams_from_another_user_are_dropped(
     sockets: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """They must not delay the client's own requests."""
@@ -354,7 +357,7 @@ async def test_other_users_datagrams_are_dropped(
     hostile.close()
 
 
-async def test_setup_socket_bytes_are_ignored(sockets: SimulatedCluster) -> None:
+async def test_extra_bytes_on_setup_socket_are_ignored(sockets: SimulatedCluster) -> None:
     good_client, hostile = await sockets.connect(1), await HostileClient.connect(sockets)
     hostile.ring_doorbell(200)
     await assert_served(good_client)
@@ -469,7 +472,7 @@ async def _send_all(service: str, transport: TransportName, sent: list[bytes]) -
     data=st.binary(max_size=200),
     way=st.sampled_from(["request", "response", "event"]),
 )
-def test_fuzzed_rings_do_not_affect_others(
+def test_fuzzed_ring_affects_only_its_client(
     header: list[tuple[int, int]], fields: dict[str, int], data: bytes, way: str
 ) -> None:
     trio.run(_corrupt_rings, header, fields, data, way)
@@ -498,7 +501,7 @@ async def _corrupt_rings(
 
 
 @pytest.mark.parametrize("service", ["votequorum", "quorum"])
-async def test_unknown_track_flags_do_not_leak(cluster: SimulatedCluster, service: str) -> None:
+async def test_unknown_track_flags_do_not_leak_memory(cluster: SimulatedCluster, service: str) -> None:
     """A flag enum permanently caches each unknown value that it sees, at about 400 bytes per value."""
     rounds = 100
 

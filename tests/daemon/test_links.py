@@ -42,7 +42,7 @@ async def connected(cluster: SimulatedCluster, node: int, peer: int) -> list[boo
         return [each.connected for each in status.link_status if each.enabled]
 
 
-async def test_redundant_link_failure(
+async def test_losing_one_of_two_links_keeps_membership(
     cluster: SimulatedCluster,
 ) -> None:
     """Both nodes report the failed link, and the membership is unchanged."""
@@ -58,9 +58,10 @@ async def test_redundant_link_failure(
     assert (values["connected"], values["up_count"], values["down_count"]) == (1, 1, 1)
 
 
-async def test_link_counters_survive_history_trimming(
+async def test_link_counters_include_old_failures(
     cluster: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """Trimming the history of link states must not change the up and down counts."""
     monkeypatch.setattr(knet, "_MAX_SNAPSHOTS", 4)
     for _ in range(10):
         cluster.link(1, 2, 1, connected=False)
@@ -73,7 +74,7 @@ async def test_link_counters_survive_history_trimming(
         assert (values["connected"], values["up_count"], values["down_count"]) == (1, times, times)
 
 
-async def test_link_1_without_link_0() -> None:
+async def test_link_0_is_optional() -> None:
     config = ClusterConfig(nodes=tuple(NodeConfig(n, addresses=("", f"192.0.2.{n}")) for n in (1, 2)))
     async with simulated_cluster(config=config) as cluster:
         assert (await link(cluster, 1, 2, 1))["connected"] == 1
@@ -83,13 +84,13 @@ async def test_link_1_without_link_0() -> None:
             assert [each.interface_name for each in await cfg.ring_status_get()] == ["1 192.0.2.1"]
 
 
-async def test_one_way_link_failure(cluster: SimulatedCluster) -> None:
+async def test_link_can_fail_in_one_direction(cluster: SimulatedCluster) -> None:
     cluster.link(1, 2, 1, connected=False, one_way=True)
     assert await connected(cluster, 1, 2) == [True, False]
     assert await connected(cluster, 2, 1) == [True, True]
 
 
-async def test_losing_all_links_partitions_nodes(
+async def test_losing_all_links_causes_a_partition(
     cluster: SimulatedCluster,
 ) -> None:
     cluster.link(1, 3, connected=False)
@@ -101,7 +102,7 @@ async def test_losing_all_links_partitions_nodes(
     assert await connected(cluster, 1, 3) == [False, True]
 
 
-async def test_partition_and_heal_update_links(
+async def test_link_status_reflects_partitions(
     cluster: SimulatedCluster,
 ) -> None:
     cluster.partition({1}, {2, 3})
@@ -187,7 +188,9 @@ async def test_invalid_arguments_are_rejected(cluster: SimulatedCluster) -> None
 # --- effects of cfg's clients ---
 
 
-async def test_cfg_reloads_written_config(cluster: SimulatedCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_cfg_reload_applies_only_valid_config(
+    cluster: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("votequorum_ipc.cfg._REASON_TIMEOUT", DEADLINE)
     async with (
         await Cfg.initialize(address=cluster.address(1)) as cfg,

@@ -32,7 +32,7 @@ async def test_device_vote_persists_until_changed(latency: Latency | None) -> No
         assert InfoFlags.QDEVICE_REGISTERED not in (await votequorum.getinfo()).flags
 
 
-async def test_device_restarts_after_node_kill() -> None:
+async def test_device_can_be_restarted_with_its_node() -> None:
     """The device stops with its node, and can be started again."""
     async with simulated_cluster(2, device=DeviceConfig(votes=1)) as cluster:
         cluster.qdevice(1)

@@ -145,7 +145,7 @@ async def test_event_wakeup_bytes_are_not_lost() -> None:
             setup.socket.close()
 
 
-async def test_outbox_overflow_drops_client(echo: Echo) -> None:
+async def test_client_is_dropped_if_send_queue_overflows(echo: Echo) -> None:
     async with (
         await connect("echo", address=ADDRESS) as lazy,
         await connect("echo", address=ADDRESS) as other,
@@ -191,7 +191,7 @@ async def test_invalid_requests_are_rejected(server: Server) -> None:
             assert await connection.request(request) == refusal
 
 
-async def test_event_bursts_wait_for_ring_space() -> None:
+async def test_events_are_not_lost_if_ring_is_full() -> None:
     class Flood(Echo):
         name = "flood"
 
@@ -242,7 +242,7 @@ async def test_connection_limit(server: Server, echo: Echo) -> None:
         (Credentials(1, 8, 7), False),
     ],
 )
-def test_access_rule_allows_root_and_listed(credentials: Credentials, allowed: bool) -> None:
+def test_only_root_and_listed_ids_are_allowed(credentials: Credentials, allowed: bool) -> None:
     assert AccessRule(frozenset([7]), frozenset([8])).allows(credentials) is allowed
 
 
@@ -289,7 +289,7 @@ async def test_invalid_address_is_rejected(server: Server) -> None:
         server.listen(Echo(), "/no/such/directory/{service}")
 
 
-async def test_withdrawn_listener_drops_its_clients(server: Server) -> None:
+async def test_removing_a_listener_drops_its_clients(server: Server) -> None:
     listener = server.listen(Echo(), ADDRESS)
     async with await connect("echo", address=ADDRESS) as connection:
         server.withdraw(listener)
@@ -343,7 +343,7 @@ async def test_forked_child_releases_sockets(server: Server) -> None:
                     assert await again.request(message(24)) == message(24)
 
 
-async def test_close_after_fork_keeps_parent_serving(server: Server, tmp_path: Path) -> None:
+async def test_closing_in_child_does_not_affect_parent(server: Server, tmp_path: Path) -> None:
     server.listen(Echo(), tmp_path / "echo")
     async with await connect("echo", address=tmp_path / "echo") as connection:
         before = connections_files()
@@ -358,7 +358,7 @@ def connections_files() -> set[Path]:
     return set(Path("/dev/shm").glob(f"qb-{os.getpid()}-*/*"))
 
 
-async def test_close_works_with_duplicated_socket(echo: Echo) -> None:
+async def test_close_disconnects_despite_duplicated_fd(echo: Echo) -> None:
     """This can happen if C code forks, because the child then keeps its copy of the socket."""
     async with await connect("echo", address=ADDRESS) as connection:
         with echo.clients[0]._setup.dup(), trio.fail_after(DEADLINE):
@@ -432,7 +432,7 @@ class CallbackRecorder(Service):
         self.heard.append("disconnected")
 
 
-async def test_aborted_setup_skips_callbacks(server: Server) -> None:
+async def test_aborted_handshake_does_not_run_callbacks(server: Server) -> None:
     """`connected` and `disconnected` are only called for clients that received their setup response."""
     service = CallbackRecorder()
     server.listen(service, ADDRESS)

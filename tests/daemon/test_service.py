@@ -36,7 +36,7 @@ async def ping(service):
 @pytest.mark.parametrize(
     ("name", "value"), [("busy", {"worker"}), ("busy", 1), ("busy", print), ("is_paused_for", 1.5)]
 )
-async def test_subclass_may_shadow_new_attributes(name, value):
+async def test_subclass_attribute_names_do_not_conflict(name, value):
     """The base class took these names after it had been released."""
     service = Ping()
     setattr(service, name, value)
@@ -49,6 +49,6 @@ async def test_busy_service_returns_try_again():
     assert await ping(service) == CsErrorCode.TRY_AGAIN
 
 
-def test_route_without_fixed_id_is_rejected():
+def test_request_handler_requires_a_message_id():
     with pytest.raises(ValueError, match="no fixed id"):
         routes((request("any", None, "req_any"), Ping.ping))

@@ -71,6 +71,7 @@ def test_mutating_requests_are_identified():
     assert named == {f"{name} request" for name in _MUTATING_REQUESTS}
 
 
-def test_long_payload_shows_first_string():
+def test_long_payload_is_summarized():
+    """The summary shows the payload's size and its first printable string."""
     mcast = cpg.MCAST.encode(guarantee=2, message=bytes(100) + b"<cib_command t='cib'>\xff" + b"x" * 99)
     assert describe(cpg.MCAST, mcast) == """mcast(221 bytes with "<cib_command t='cib'>")"""

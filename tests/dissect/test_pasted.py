@@ -163,7 +163,7 @@ def test_times_and_mac_addresses_are_ignored():
         ('sendto(3, "', r"\x00", '"'),
     ],
 )
-def test_long_line_memory_is_bounded(start, byte, end):
+def test_long_line_is_parsed_in_bounded_memory(start, byte, end):
     text = start + byte * 40_000 + end
     tracemalloc.start()
     try:
@@ -175,7 +175,8 @@ def test_long_line_memory_is_bounded(start, byte, end):
     assert peak < 8 * len(text)
 
 
-def test_strace_output_has_direction():
+def test_strace_output_is_parsed():
+    """Each message gets its line number and whether it was sent or received."""
     address = f'{{sa_family=AF_UNIX, sun_path=@"{escaped(b"another text of some length")}"}}'
     text = f"""\
 [pid 7] connect(3, {address}, 110) = 0
@@ -203,7 +204,7 @@ def test_trailing_repeat_marker_is_expanded(form, size):
     assert [found.data for found in pasted("\n".join([*rows, "*", size.format(320)]))] == [data]
 
 
-def test_hexlike_text_column_is_ignored():
+def test_ascii_column_is_not_parsed_as_hex():
     text = "00000000  63 61 66 65 63 61 66 65                           |cafecafe|\n00000008\n"
     assert [found.data for found in pasted(text)] == [b"cafecafe"]
 
@@ -240,14 +241,15 @@ CALL = f'sendto(5, "{escaped(SETVOTES)}", 24, MSG_NOSIGNAL, NULL, 0) = 24'
         (CALL.replace("x03", "xO3"), r"line 1: unterminated or invalid string near \x00\xO3"),
     ],
 )
-def test_malformed_dump_error_has_line_number(text, problem):
+def test_parse_error_includes_line_number(text, problem):
     """A typo must raise an error instead of yielding a different message."""
     with pytest.raises(MessageError) as raised:
         pasted(text)
     assert str(raised.value).startswith(problem)
 
 
-def test_offset_restart_begins_new_dump():
+def test_consecutive_dumps_are_parsed_separately():
+    """A new dump begins where the offset returns to zero."""
     assert [found.data for found in pasted(HEXDUMP + HEXDUMP)] == [REQUEST, REQUEST]
 
 

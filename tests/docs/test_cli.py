@@ -146,7 +146,7 @@ PROGRAMS = re.findall(r"```python\n(.*?)```\n\nprints\n\n```\n(.*?)```", CMAP_AN
 
 
 @pytest.mark.parametrize(("program", "printed"), PROGRAMS, ids=range(len(PROGRAMS)))
-def test_cmap_cfg_examples_match_page(shm_daemon: Daemon, program: str, printed: str) -> None:
+def test_cmap_and_cfg_examples_match_page(shm_daemon: Daemon, program: str, printed: str) -> None:
     result = shm_daemon.run([sys.executable, "-c", program], env=ENVIRONMENT)
     assert (result.stderr, result.stdout) == ("", printed)
 
@@ -161,7 +161,7 @@ def test_monitor_output_matches_page(capsys: pytest.CaptureFixture[str]) -> None
     assert printed == documented
 
 
-def test_setter_command_output_matches_page() -> None:
+def test_setvotes_and_setexpected_match_page() -> None:
     """A new cluster must accept the commands in the order in which the page shows them."""
     shown = re.findall(r"^\$ votequorum-ipc (set\w+ .*)\n(.*\n)", TEXT, re.MULTILINE)
     assert len(shown) == 2

@@ -129,7 +129,7 @@ def test_file_arguments_exist(page: Path) -> None:
     assert {word for word in named if not word.startswith(".") and not (ROOT / word).exists()} == set()
 
 
-def test_commands_extracted_from_pages() -> None:
+def test_commands_are_extracted_from_pages() -> None:
     """Both `console` and `sh` code blocks are parsed."""
     found = {page.stem: list(commands(page)) for page in PAGES}
     assert ["pipx", "install", "--global", ".[exporter]"] in found["installing"]

@@ -50,11 +50,12 @@ def test_pytest_output_matches_page(tmp_path):
         assert " ".join(line.removeprefix("E").split()) in output
 
 
-def test_fixed_example_passes_counterexample():
+def test_corrected_example_has_one_leader():
+    """Replay the counterexample in which node 1 hangs."""
     assert leaders_under(NAIVE + FIX, [("pause", 1)]) == {1}
 
 
-def test_no_hold_off_allows_two_leaders():
+def test_removing_the_delay_allows_two_leaders():
     """Detecting a hang is not enough: two leaders remain if the majority restarts."""
     majority_restarts = [("partition", (1,)), ("kill", 2), ("kill", 3), ("up", 2), ("up", 3)]
     without_hold_off = FIX.replace("> hold_off", "> 0")
@@ -63,11 +64,11 @@ def test_no_hold_off_allows_two_leaders():
 
 
 @pytest.mark.thorough
-def test_fixed_example_passes_random_schedules():
+def test_corrected_example_passes_property_test():
     load(seeded(NAIVE) + FIX)["test_at_most_one_leader"]()
 
 
-def test_oracle_ignores_stale_quorum():
+def test_has_quorum_is_false_for_unreachable_node():
     """An isolated or hung node still believes that it is quorate."""
     has_quorum = load(ORACLE)["has_quorum"]
     with simulated_cluster_in_thread(5, detection_delay=True) as cluster:
@@ -79,7 +80,8 @@ def test_oracle_ignores_stale_quorum():
         assert [has_quorum(cluster, node) for node in (3, 4)] == [False, False]
 
 
-def test_asyncio_example_detects_false_quorum():
+def test_asyncio_example_finds_injected_bug():
+    """The injected bug makes the application accept writes without quorum."""
     schedule = (Happening("kill", (3,)), Happening("partition", ((1,),)))
     load(ASYNCIO)["test_writes_need_quorum"].hypothesis.inner_test(schedule)
     careless = ASYNCIO.replace("return bool(view.state)", "return bool(view.members)")

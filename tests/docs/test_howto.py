@@ -118,7 +118,7 @@ def running(host: Host, program: str) -> Iterator[IO[str]]:
 
 
 @pytest.mark.skipif(not Path("/etc/corosync/corosync.conf").exists(), reason="it then says something else")
-def test_watch_example_without_corosync(host: Host) -> None:
+def test_watch_example_reports_missing_corosync(host: Host) -> None:
     with running(host, block("watch-in-asyncio")) as output:
         assert output.readline() == block("watch-in-asyncio", "console")
 
@@ -159,7 +159,7 @@ def test_script_without_quorum_provider_exits_1(start_daemon) -> None:
     assert "without a quorum provider" in done.stderr
 
 
-def test_polling_main_loop(served: Served) -> None:
+def test_polling_example_reports_quorum_loss(served: Served) -> None:
     *_, program = re.findall(r"```python\n(.*?)```", (HOWTO / "check-in-a-script.md").read_text(), re.DOTALL)
     with running(served.host, program) as output:
         assert "working\n" in output
@@ -167,11 +167,11 @@ def test_polling_main_loop(served: Served) -> None:
             assert any(line.startswith("waiting: 1 of 4 votes is present") for line in output)
 
 
-def test_shell_script_without_corosync(host: Host) -> None:
+def test_shell_example_skips_backup_if_no_corosync(host: Host) -> None:
     assert "not starting" in run(host, "sh", "-c", block("check-in-a-script", "sh")).stderr
 
 
-def test_shell_script_with_quorum(served: Served) -> None:
+def test_shell_example_starts_backup_when_quorate(served: Served) -> None:
     assert "starting the backup" in run(served.host, "sh", "-c", block("check-in-a-script", "sh")).stdout
 
 
@@ -193,13 +193,13 @@ def test_alert_sends_mail_on_start_and_exit(served: Served, tmp_path: Path) -> N
     ]
 
 
-def test_device_example_without_corosync(host: Host, tmp_path: Path) -> None:
+def test_device_example_exits_1_without_corosync(host: Host, tmp_path: Path) -> None:
     done = run(host, sys.executable, "-c", block("write-a-device"), str(tmp_path / "lock"))
     assert done.stderr.startswith("the device cannot vote: corosync is not running here")
     assert done.returncode == 1
 
 
-def test_device_status_shows_vote_reason(served: Served, tmp_path: Path) -> None:
+def test_qdevice_status_explains_the_vote(served: Served, tmp_path: Path) -> None:
     program = block("write-a-device").replace("sys.argv[1]", repr(str(tmp_path)))
     with running(served.host, program):
         eventually(lambda: "node 1 holds the lease" in on_host(served.host, "qdevice", "status").stdout)

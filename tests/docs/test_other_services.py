@@ -10,7 +10,7 @@ PAGE = (ROOT / "docs" / "howto" / "other-services.md").read_text()
 PACEMAKER, USBGUARD = re.findall(r"```python no-run\n(.*?)async def main", PAGE, re.DOTALL)
 
 
-def test_pacemaker_declaration():
+def test_pacemaker_example_matches_recorded_bytes():
     """Recorded from cibadmin and pacemaker-based 2.1.5."""
     names = {}
     exec(PACEMAKER, names)
@@ -21,7 +21,7 @@ def test_pacemaker_declaration():
     assert names["REPLY"].decode(request).xml == xml  # Both directions use the same header.
 
 
-def test_usbguard_declaration():
+def test_usbguard_example_decodes_recorded_event():
     """Recorded from usbguard-daemon 1.1.2."""
     names = {}
     exec(USBGUARD, names)

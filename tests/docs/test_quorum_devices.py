@@ -64,7 +64,7 @@ async def until_voting(cluster: SimulatedCluster) -> None:
                 await trio.sleep(0.005)
 
 
-async def test_minimal_example_votes() -> None:
+async def test_minimal_example_casts_a_vote() -> None:
     source = BLOCKS[0]
     members: list[tuple[int, ...]] = []
 
@@ -121,7 +121,7 @@ def test_clean_exit_withdraws_vote(
         assert REGISTERED.name not in flags(daemon)
 
 
-def test_unhandled_sigterm_leaves_vote(start_daemon: StartDaemon) -> None:
+def test_vote_remains_after_unhandled_sigterm(start_daemon: StartDaemon) -> None:
     """The minimal example has no SIGTERM handler, so it cannot unregister."""
     daemon = start_daemon(Config(device=Device(model="votequorum-ipc")))
     with running_device(daemon, 0) as program:
@@ -130,7 +130,7 @@ def test_unhandled_sigterm_leaves_vote(start_daemon: StartDaemon) -> None:
         assert {REGISTERED.name, CAST.name} <= {*flags(daemon)}
 
 
-def test_manual_loop_fails_on_daemon_exit(start_daemon: StartDaemon) -> None:
+def test_polling_example_raises_if_corosync_dies(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(device=Device(model="votequorum-ipc")))
     with running_device(daemon, 3) as program:
         daemon.kill()
@@ -155,7 +155,7 @@ async def test_lease_example_matches_page(tmp_path: Path) -> None:
                     assert (await example.stderr.receive_some()).decode() == f"{found[2]}\n"
 
 
-async def test_walkthrough_without_corosync(tmp_path: Path) -> None:
+async def test_walkthrough_runs_on_the_simulator(tmp_path: Path) -> None:
     """Follow the "Try it without corosync" section, but with private socket names and a temporary file."""
     flag = tmp_path / "go-on"
     flag.touch()

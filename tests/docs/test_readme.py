@@ -38,7 +38,7 @@ def test_quickstart_on_real_corosync(shm_daemon: Daemon) -> None:
     assert lines == ["1 votes, quorum is 1\n", "quorate: True\n"]
 
 
-def test_device_example_votes(start_daemon) -> None:
+def test_device_example_casts_a_vote(start_daemon) -> None:
     daemon = start_daemon(Config(device=Device(votes=1)))
     with subprocess.Popen(daemon.host.command([sys.executable, "-c", DEVICE])) as process:
         try:
@@ -49,13 +49,13 @@ def test_device_example_votes(start_daemon) -> None:
             process.kill()
 
 
-def test_device_example_without_corosync(host: Host) -> None:
+def test_device_example_exits_1_without_corosync(host: Host) -> None:
     result = run_python(host, DEVICE)
     assert result.returncode == 1
     assert result.stderr.startswith("the device cannot vote: corosync is not running here")
 
 
-def test_missing_corosync_error_has_hint(host: Host) -> None:
+def test_connect_error_suggests_starting_a_daemon(host: Host) -> None:
     program = "from votequorum_ipc.blocking import Votequorum; Votequorum.initialize()"
     assert re.search("systemctl start corosync|votequorum-ipc serve", run_python(host, program).stderr)
 

@@ -18,7 +18,7 @@ NAMES, CLOCK = re.findall(r"```python\n(.*?)```", TEXT, re.DOTALL)
 ENVIRONMENT = {**os.environ, "PYTHONPATH": str(ROOT)}
 
 
-def test_example_serves_quorumtool(host: Host) -> None:
+def test_quorumtool_can_query_example_cluster(host: Host) -> None:
     """The example listens on corosync's default socket names."""
 
     def shown() -> bool:

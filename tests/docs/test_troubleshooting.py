@@ -13,7 +13,7 @@ SOURCES = [
 ]
 
 
-def test_quoted_messages_exist():
+def test_quoted_error_messages_exist_in_source():
     """On the page, "..." stands for a variable part of the message."""
     nodes = [node for source in SOURCES for node in ast.walk(ast.parse(source.read_text()))]
     strings = "\n".join(str(node.value) for node in nodes if isinstance(node, ast.Constant))

@@ -158,7 +158,8 @@ def outcomes(responses):
         pytest.param(FLASK_GUIDE, [*GEVENT, "--preload"], id="flask-gevent-preload"),
     ],
 )
-def test_health_endpoint_across_restart(start_daemon, tmp_path, program, server, clients, requests):
+def test_health_endpoint_recovers_after_restart(start_daemon, tmp_path, program, server, clients, requests):
+    """The endpoint returns 503 while corosync is stopped, and 200 once it has restarted."""
     pytest.importorskip("fastapi" if program is FASTAPI_GUIDE else "flask")
     daemon = start_daemon(Config())
     load = Load()

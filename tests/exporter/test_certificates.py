@@ -35,7 +35,7 @@ def prompts(monkeypatch):
     return prompts
 
 
-def test_passphrase_reused_after_renewal(renew, prompts):
+def test_passphrase_is_reused_after_renewal(renew, prompts):
     warnings = []
     certificates = Certificates(*renew("example"), None, warnings.append)
     first = certificates.context()
@@ -46,7 +46,7 @@ def test_passphrase_reused_after_renewal(renew, prompts):
 
 
 @pytest.mark.parametrize("passphrase", ["example", None])
-def test_unknown_passphrase_keeps_old_cert(renew, prompts, passphrase):
+def test_old_cert_is_kept_if_decryption_fails(renew, prompts, passphrase):
     """A renewed key that cannot be decrypted causes one warning and no prompt."""
     warnings = []
     certificates = Certificates(*renew(passphrase), None, warnings.append)

@@ -41,7 +41,7 @@ from .scraping import Scrape, exporter, parsed, scraped, text_of, value
 in_thread = trio.to_thread.run_sync
 
 
-async def test_ha_cluster_exporter_metrics() -> None:
+async def test_metrics_match_ha_cluster_exporter() -> None:
     """The metrics are compatible with those of ha_cluster_exporter."""
     async with simulated_cluster(nodes=3, device=DeviceConfig(votes=1), expected_votes=4) as cluster:
         device = await cluster.connect(1)
@@ -111,7 +111,7 @@ HOURS = 16 * 3600.0
 
 
 @pytest.mark.parametrize("seed", range(2))
-async def test_quorate_metric_matches_model(seed: int) -> None:
+async def test_quorate_metric_matches_simulator_state(seed: int) -> None:
     """Apply random faults for 16 virtual hours. Only a synchronizing node may report unknown."""
     choose = random.Random(seed)
     told: collections.Counter[float | None] = collections.Counter()
@@ -189,7 +189,7 @@ async def _register_and_poll(cluster: SimulatedCluster, vote: bool) -> None:
             await device.qdevice_poll("witness", int(vote), RingId(ring_id.nodeid, ring_id.seq))
 
 
-def test_metrics_show_failed_link_and_freeze(
+def test_failed_link_and_hung_daemon_are_reported(
     start_cluster: StartCluster,
 ) -> None:
     """A frozen daemon makes quorum unknown, and a failed link counts as a ring error."""
@@ -300,14 +300,14 @@ async def test_textfile_removed_on_write_error(
     assert list(tmp_path.iterdir()) == []
 
 
-def test_textfile_refuses_fifo(tmp_path: Path) -> None:
+def test_textfile_option_rejects_a_fifo(tmp_path: Path) -> None:
     pipe = tmp_path / "pipe"
     os.mkfifo(pipe)
     result = run_cli("exporter", "--textfile", str(pipe))
     assert (result.returncode, pipe.is_fifo()) == (64, True)
 
 
-def test_once_option_fails_on_early_sigterm() -> None:
+def test_once_mode_exits_nonzero_if_interrupted() -> None:
     """`--once` must not exit with status 0 before it knows the quorum state."""
     address = f"@hangs-{os.getpid()}-{{service}}"
     with contextlib.ExitStack() as stack:
@@ -329,7 +329,8 @@ def _write_until(number: signal.Signals, path: Path, address: str) -> None:
         assert process.wait(DEADLINE) == 0
 
 
-def test_single_service_address_exits_1() -> None:
+def test_address_without_a_service_exits_1() -> None:
+    """The address must contain `{service}` or end in a service name."""
     result = run_cli("exporter", "--address", "@leads-to-one-service")
     assert (result.returncode, result.stdout, result.stderr.count("\n")) == (1, "", 1)
 
@@ -361,7 +362,7 @@ def _fetch_metrics(address: str) -> str:
         return text_of(url)
 
 
-async def test_ring_errors_metric_absent_if_cfg_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_ring_errors_are_omitted_if_cfg_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     """Without the cfg service, links must not be reported as healthy."""
 
     async def refuses(*_: object) -> NoReturn:

@@ -156,7 +156,7 @@ def _run_outage_scenario(cluster: SimulatedCluster, directory: Path) -> dict[str
             }
 
 
-async def test_screenshot_data_has_outages(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_screenshot_metrics_include_outages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(day, "STEP", 3600)
     monkeypatch.setattr(day, "STEPS", 24)
     text = await day.sample_metrics()
@@ -168,7 +168,7 @@ async def test_screenshot_data_has_outages(monkeypatch: pytest.MonkeyPatch) -> N
 
 
 @needs_prometheus
-async def test_dashboard_on_real_prometheus(tmp_path: Path) -> None:
+async def test_every_dashboard_query_returns_data(tmp_path: Path) -> None:
     """Every dashboard expression must return data after a quorum loss, an outage and a recovery."""
     device = DeviceConfig(votes=1)
     async with simulated_cluster(nodes=3, device=device, expected_votes=4) as cluster:

@@ -35,7 +35,7 @@ def test_lengths_favor_boundaries():
     assert {15, 16, 17, 31, 32, 33, 63, 64, 65, 69, 70} <= set(map(len, lists))
 
 
-def test_attacks_send_long_valid_lists():
+def test_generated_requests_have_long_lists():
     shop = wire.ServiceMessages("shop")
     shop.request("order", 1, "items" / c.PrefixedArray(c.Int32un, c.Int16un))
     counts = []
@@ -59,14 +59,14 @@ def test_long_values_fit_their_field(field):
         field.build(value)
 
 
-def test_scripts_are_not_near_copies():
+def test_generated_faults_are_mostly_distinct():
     """Each case costs a process, so hypothesis must not spend most cases on variants of the previous one."""
     scripts = sample(server_scripts("shm", damage=False), 120)[60:]
     faults = [repr(fault) for script in scripts for fault in script.faults]
     assert len(set(faults)) > 0.6 * len(faults)
 
 
-def test_attacks_support_messages_without_id():
+def test_request_without_id_can_be_fuzzed():
     serial = wire.ServiceMessages("serial")
     serial.request("ask", None, "n" / c.Int64un)
     stop = serial.request("stop", None, c.Const(b"stop"))

@@ -13,7 +13,7 @@ from harness.host import ROOT
 from votequorum_ipc.strategies import cases
 
 
-def test_counterexample_matches_reference() -> None:
+def test_documented_counterexample_is_current() -> None:
     page = (ROOT / "docs" / "reference" / "api" / "strategies.md").read_text()
     [program] = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
     [case] = re.findall(r"```python no-run\n(.*?)```", page, re.DOTALL)
@@ -27,7 +27,7 @@ def test_counterexample_matches_reference() -> None:
     assert eval(call, shown) == eval(case, shown)
 
 
-def test_case_classes_documented() -> None:
+def test_all_case_classes_are_documented() -> None:
     page = (ROOT / "docs" / "reference" / "api" / "strategies.md").read_text()
     documented = set(
         re.findall(r"^\.\. auto\w+:: votequorum_ipc\.strategies\.(?:cases\.)?(\w+)$", page, re.M)

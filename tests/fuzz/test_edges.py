@@ -52,13 +52,13 @@ LOCK = Target(
 
 
 @pytest.mark.parametrize("guided", [True, False])
-def test_deep_bug_requires_guidance(tmp_path: Path, guided: bool) -> None:
+def test_only_coverage_guided_run_finds_bug(tmp_path: Path, guided: bool) -> None:
     report = fuzz(LOCK, minutes=1, cases=1000, first_seed=1, directory=tmp_path, guided=guided)
     assert len(report.failures) == guided
     assert (tmp_path / "lock" / "guided").exists() == guided
 
 
-def test_guided_run_replays_corpus_first(tmp_path: Path) -> None:
+def test_guided_fuzzing_starts_with_corpus(tmp_path: Path) -> None:
     (tmp_path / "one").write_bytes(b"first")
     tried: list[bytes] = []
 
@@ -80,7 +80,7 @@ def test_guided_run_requires_coverage(tmp_path: Path) -> None:
         )
 
 
-def test_guided_option_without_coverage_exits_64(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
+def test_guided_option_requires_coverage(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     with pytest.raises(SystemExit) as exit_:
         command.main(["client", "--guided", "--corpus", str(tmp_path)])
     assert exit_.value.code == command.USAGE

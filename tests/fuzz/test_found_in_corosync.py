@@ -84,7 +84,7 @@ def has_sanitizers(daemon: Daemon) -> bool:
     return "libasan" in Path(f"/proc/{daemon.pid}/maps").read_text()
 
 
-def test_cmap_set_overreads_daemon_heap(
+def test_bad_cmap_length_exposes_daemon_heap(
     start_daemon: StartDaemon,
 ) -> None:
     daemon = start_daemon(Config(transport="socket"))
@@ -119,7 +119,7 @@ def test_failure_includes_earlier_steps(start_daemon: StartDaemon, monkeypatch: 
     assert report.startswith("looks like: truncated_file_twice\n")
 
 
-def test_findings_cover_installed_version(real_corosync: None) -> None:
+def test_bug_table_lists_installed_version(real_corosync: None) -> None:
     version = installation.version_text()
     wanted = "main" if version.endswith("+main") else f"{version}, "
     assert f"| {wanted}" in next(
@@ -147,7 +147,9 @@ print(attack("@{service}", truncated_file.STEPS, patience=30))
     ids=["listed in uidgid", "not listed"],
 )
 @pytest.mark.real_root
-def test_crash_requires_authorized_user(start_daemon: StartDaemon, uids: tuple[int, ...], seen: str) -> None:
+def test_only_authorized_user_can_crash_daemon(
+    start_daemon: StartDaemon, uids: tuple[int, ...], seen: str
+) -> None:
     daemon = start_daemon(Config(uids=uids))
     # The script imports everything before it drops privileges, because the new user may not be able to read
     # the Python installation.

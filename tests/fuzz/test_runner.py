@@ -99,7 +99,7 @@ def expire(deadline: clock.Deadline) -> None:
     deadline._arm()
 
 
-def test_passing_run_counts_cases(tmp_path: Path) -> None:
+def test_report_has_number_of_cases(tmp_path: Path) -> None:
     seen: list[int] = []
     report = fuzz(
         target(Passing),
@@ -120,7 +120,7 @@ def test_report_includes_session_summary(tmp_path: Path) -> None:
     assert report.summary != "the largest was 0"
 
 
-def test_failure_shrunk_stored_and_replayed(tmp_path: Path) -> None:
+def test_failure_is_shrunk_stored_and_replayed(tmp_path: Path) -> None:
     report = fuzz(target(Bounded), minutes=1, directory=tmp_path)
     [name] = report.failures
     text = failures.path_of("numbers", name, tmp_path).read_text()
@@ -134,7 +134,7 @@ def test_failure_shrunk_stored_and_replayed(tmp_path: Path) -> None:
         replay(target(Bounded), "other", tmp_path)
 
 
-def test_replay_with_legacy_names(tmp_path: Path) -> None:
+def test_replay_accepts_old_class_names(tmp_path: Path) -> None:
     path = failures.path_of("numbers", "old", tmp_path)
     path.parent.mkdir(parents=True)
     path.write_text(
@@ -145,7 +145,8 @@ def test_replay_with_legacy_names(tmp_path: Path) -> None:
     assert str(again.saved) == "0 of 0 times"
 
 
-def test_learning_run_continues_after_failure(tmp_path: Path) -> None:
+def test_fuzzing_continues_after_failure(tmp_path: Path) -> None:
+    """A session that can remember and avoid known failures finds several."""
     report = fuzz(target(Learning), minutes=1, cases=300, directory=tmp_path)
     assert len(report.failures) > 1
     text = failures.path_of("numbers", report.failures[0], tmp_path).read_text()
@@ -196,7 +197,7 @@ def test_corosync_session_loads_known_failures(tmp_path: Path) -> None:
     assert session.unknown_part(case) != case
 
 
-def test_known_two_client_bug_is_avoided(tmp_path: Path) -> None:
+def test_known_bug_is_avoided_with_two_clients(tmp_path: Path) -> None:
     connect = Connect(0, "votequorum")
     ask, stop = (Send(0, b"", about=f"votequorum {name} request") for name in ("getinfo", "trackstop"))
     (tmp_path / FILE).write_text(json.dumps([[ask.about, stop.about]]))
@@ -228,7 +229,7 @@ def test_flaky_failure_reports_frequency(tmp_path: Path) -> None:
     assert again.saved.failed in (2, 3)
 
 
-def test_deadline_interrupts_learning(tmp_path: Path, deadline: clock.Deadline) -> None:
+def test_deadline_interrupts_failure_analysis(tmp_path: Path, deadline: clock.Deadline) -> None:
     class Dawdling(Learning):
         def learn(self, case: int, until: float) -> tuple[int, str]:
             expire(deadline)
@@ -251,7 +252,7 @@ def test_deadline_interrupts_session_start(tmp_path: Path) -> None:
     assert (report.cases, report.failures) == (0, [])
 
 
-def test_deadline_survives_swallowed_alarm(
+def test_swallowed_deadline_is_raised_again(
     tmp_path: Path, deadline: clock.Deadline, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     class Deaf(Passing):
@@ -269,7 +270,7 @@ def test_deadline_survives_swallowed_alarm(
     assert (report.cases, report.failures) == (1, [])
 
 
-def test_case_limit_stops_run(tmp_path: Path) -> None:
+def test_fuzzing_stops_after_max_cases(tmp_path: Path) -> None:
     assert fuzz(target(Passing), minutes=math.inf, cases=250, directory=tmp_path).cases == 250
 
 
@@ -494,7 +495,7 @@ def test_custom_target_from_file(tmp_path: Path) -> None:
     assert again.exit_code == 1, again.output
 
 
-def test_custom_target_requires_check(tmp_path: Path) -> None:
+def test_target_must_define_check_function(tmp_path: Path) -> None:
     own = tmp_path / "half.py"
     own.write_text("CASES = None\n")
     result = run(str(own))

@@ -28,7 +28,7 @@ def bytes_of(case):
 
 
 @pytest.mark.parametrize("file", FILES, ids=lambda file: f"{file.parent.name}-{file.stem}")
-def test_stored_failure_replays(file, tmp_path):
+def test_failure_from_old_release_is_replayed(file, tmp_path):
     text = file.read_text()
     path = path_of("old", "failure", tmp_path)
     path.parent.mkdir(parents=True)

@@ -115,7 +115,7 @@ def fails_to_decode(case: AlmostValid) -> bool:
 
 
 @pytest.mark.parametrize("beginning", range(4))
-def test_shrinks_to_single_field(beginning: int) -> None:
+def test_invalid_frame_shrinks_to_one_field(beginning: int) -> None:
     # Pretend that a decoder fails whenever the size field is wrong. Everything else should shrink away.
     case = shrunk(almost_valid(), lambda case: case.lie is Lie.SIZE and fails_to_decode(case), beginning)
     assert repr(case) == (
@@ -156,7 +156,7 @@ def test_select_by_message_name() -> None:
     assert {str(layout) for _, layout in layouts(messages=["getinfo response"])} == {"getinfo response"}
 
 
-def test_select_with_single_string() -> None:
+def test_filters_accept_a_single_string() -> None:
     assert {service.name for service, _ in layouts(services="votequorum")} == {"votequorum"}
     quick = settings(phases=[Phase.generate], database=None)
     assert find(calls(services="votequorum", methods="getinfo"), bool, settings=quick).method == "getinfo"
@@ -209,7 +209,7 @@ def test_shm_corruptions_fit_32_bits(lie: Any) -> None:
 
 
 @pytest.mark.thorough
-def test_ring_script_shrinks_to_large_write() -> None:
+def test_shrinking_keeps_only_one_large_write() -> None:
     script = shrunk(
         ring_scripts(),
         lambda script: any(isinstance(step, Write) and step.size > 24 for step in script.steps),
@@ -219,7 +219,7 @@ def test_ring_script_shrinks_to_large_write() -> None:
     assert large == [script.steps[-1]]
 
 
-def test_ring_payload_words_are_distinct() -> None:
+def test_ring_payload_has_no_repeated_words() -> None:
     data = Write(size=4096, fill=7).data
     words = [data[index : index + 4] for index in range(0, len(data), 4)]
     assert len(set(words)) == len(words)
@@ -227,14 +227,14 @@ def test_ring_payload_words_are_distinct() -> None:
 
 
 @pytest.mark.thorough
-def test_server_script_shrinks_to_one_action() -> None:
+def test_shrinking_keeps_only_one_server_action() -> None:
     script = shrunk(server_scripts(), lambda script: any(isinstance(a, Damage) for a in script.actions), 1)
     assert len(script.actions) == 1
     assert script == ServerScript("shm", actions=script.actions)
 
 
 @pytest.mark.thorough
-def test_attack_shrinks_to_relevant_step() -> None:
+def test_shrunk_case_ends_with_failing_step() -> None:
     attack = shrunk(attacks(4), lambda steps: any(isinstance(step, Truncate) for step in steps), 6)
     # Irrelevant steps may remain in between. `fuzz.targets.corosync` has its own shrinker to remove those.
     assert (type(attack[0]), type(attack[-1])) == (Connect, Truncate)
@@ -242,14 +242,14 @@ def test_attack_shrinks_to_relevant_step() -> None:
 
 @given(attacks())
 @some
-def test_attacks_omit_shutdown_requests(steps: tuple[Step, ...]) -> None:
+def test_shutdown_requests_are_not_generated(steps: tuple[Step, ...]) -> None:
     assert isinstance(steps[0], Connect)
     assert without_excluded(steps) == steps
 
 
 @given(attacks(damage=False))
 @some
-def test_attack_without_damage_acts_like_libqb(steps: tuple[Step, ...]) -> None:
+def test_damage_false_generates_legal_steps(steps: tuple[Step, ...]) -> None:
     """Without damage, an attack does only what a libqb client can do."""
     sizes = {}
     for step in steps:
@@ -266,7 +266,7 @@ def test_attack_without_damage_acts_like_libqb(steps: tuple[Step, ...]) -> None:
 
 @given(server_scripts(damage=False))
 @many
-def test_script_without_damage_keeps_framing(script: ServerScript) -> None:
+def test_damage_false_keeps_framing_valid(script: ServerScript) -> None:
     assert (script.paths, script.cut) == (ServerScript().paths, None)
     for action in script.actions:
         if isinstance(action, Act):
@@ -278,7 +278,7 @@ def test_script_without_damage_keeps_framing(script: ServerScript) -> None:
             assert len(data) == len(bytes(original)) == int.from_bytes(data[8:12], sys.byteorder)
 
 
-def test_shutdown_excluded_only_for_cfg() -> None:
+def test_shutdown_id_is_excluded_only_for_cfg() -> None:
     kill = Send(0, (2).to_bytes(4, sys.byteorder))
     assert without_excluded((Connect(0, "cfg"), kill)) == (Connect(0, "cfg"),)
     assert without_excluded((Connect(0, "cmap"), kill)) == (Connect(0, "cmap"), kill)
@@ -299,7 +299,7 @@ def test_step_triggering_known_bug_is_dropped() -> None:
     assert known.unknown_part(steps) == (steps[0], steps[1], steps[4])
 
 
-def test_wrong_service_request_is_labeled_by_id() -> None:
+def test_misdirected_request_is_labeled_by_id() -> None:
     request = Send(0, b"\7\0\0\0", about="cmap track_add request")
     assert features([Connect(0, "cfg"), request])[1] == {"cfg request 7"}
     assert features([Connect(0, "cmap"), request])[1] == {"cmap track_add request"}
@@ -307,7 +307,7 @@ def test_wrong_service_request_is_labeled_by_id() -> None:
 
 @given(call_sequences())
 @some
-def test_calls_match_client_signatures(sequence: tuple[Call, ...]) -> None:
+def test_generated_argument_names_are_valid(sequence: tuple[Call, ...]) -> None:
     import votequorum_ipc
 
     for call in sequence:
@@ -358,24 +358,25 @@ def test_case_repr_round_trip(case: Any) -> None:
     assert eval(repr(case), vars(cases)) == case
 
 
-def test_pretty_omits_defaults_and_wraps() -> None:
+def test_pretty_printed_case_is_compact() -> None:
+    """Default arguments are omitted, and long lines are wrapped."""
     assert pretty(Send(0, b"", bells=0)) == "Send(0, b'', bells=0)"
     assert pretty(ServerScript()) == "ServerScript()"
     answer = Frame("votequorum", "getinfo response", dict.fromkeys(votequorum.GETINFO_RESPONSE.fields, 0))
     assert max(map(len, pretty((Say(answer),)).splitlines())) < 80
 
 
-def test_pretty_compresses_repeated_bytes() -> None:
+def test_repeated_bytes_are_printed_compactly() -> None:
     assert pretty(Send(0, b"ab" + bytes(8000) + b"c")) == "Send(0, b'ab' + b'\\x00' * 8000 + b'c')"
 
 
-def test_act_enum_repr_round_trip() -> None:
+def test_enum_repr_can_be_evaluated() -> None:
     assert eval(repr(Act.LATE), vars(cases)) is Act.LATE
 
 
 @given(frame_bursts(), ring_bursts())
 @some
-def test_burst_variants_are_deterministic(frames: FrameBurst, ring: RingBurst) -> None:
+def test_bulk_mutations_are_deterministic(frames: FrameBurst, ring: RingBurst) -> None:
     assert list(frames.variants()) == list(frames.variants())
     assert list(ring.variants(3072)) == list(ring.variants(3072))
     assert len(set(frames.variants())) > frames.count / 2
@@ -384,7 +385,7 @@ def test_burst_variants_are_deterministic(frames: FrameBurst, ring: RingBurst) -
 # --- installation ---
 
 
-def test_missing_hypothesis_install_hint() -> None:
+def test_missing_hypothesis_suggests_pip() -> None:
     code = "import sys; sys.modules['hypothesis'] = None; from votequorum_ipc.strategies import valid"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
     assert "needs hypothesis: pip install 'votequorum-ipc[fuzz]'" in done.stderr

@@ -55,7 +55,7 @@ def test_fuzz_target_finds_no_failure(target: Target, session: Session, seed: in
     run(target, session, seed, target.examples // share)
 
 
-def test_external_daemon_exit_stops_run(tmp_path: Path) -> None:
+def test_fuzzing_stops_if_external_daemon_dies(tmp_path: Path) -> None:
     with simulator_process("shm", tmp_path) as daemon:
         target = target_at(daemon.address)
 

@@ -14,12 +14,12 @@ from votequorum_ipc.testing import simulated_cluster_in_thread
 
 
 @pytest.mark.parametrize("service", KNOWN_SERVICES)
-def test_attack_reports_healthy_server(service: str) -> None:
+def test_healthy_server_is_reported(service: str) -> None:
     with simulated_cluster_in_thread(1) as cluster:
         assert attack(cluster.address(1), (Connect(0, service),), patience=30) == "served"
 
 
-def test_attack_reports_hung_server() -> None:
+def test_hung_server_is_reported() -> None:
     name = f"stopped-{os.getpid()}"
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(abstract(name))
@@ -27,7 +27,7 @@ def test_attack_reports_hung_server() -> None:
         assert attack(f"@{name}", (), patience=0.1) == "not answered"
 
 
-def test_attack_reports_dead_server() -> None:
+def test_dead_server_is_reported() -> None:
     with simulated_cluster_in_thread(1) as cluster:
         address = cluster.address(1)
     assert attack(address, ()) == "alone: nothing listens any more"

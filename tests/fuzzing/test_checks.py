@@ -74,7 +74,7 @@ def test_crash_reported_after_disconnect(c_server, transport, last):
 
 
 @both_transports
-def test_disconnect_precedes_next_step(c_server, transport):
+def test_server_sees_close_before_next_step(c_server, transport):
     register = Send(0, votequorum.QDEVICE_REGISTER.encode(name="a"))
     unregister = Send(1, votequorum.QDEVICE_UNREGISTER.encode(name="a"))
     steps = (CONNECT, Connect(1, "votequorum"), register, Close(0), unregister)
@@ -142,7 +142,7 @@ def test_hung_server_is_reported():
         ("stale-state", [SendEvent(NODELIST), Act.ANSWER_LAST], "use-after-free"),
     ],
 )
-def test_script_fails_only_buggy_client(c_client, private_network, transport, bug, actions, report):
+def test_buggy_client_fails_and_fixed_one_passes(c_client, private_network, transport, bug, actions, report):
     script = ServerScript(transport, actions=tuple(actions))
     before = our_files()
     check_client([c_client, "none"], script)
@@ -175,7 +175,7 @@ def test_client_exit_status_is_reported(shell, error, message):
         check_client(["sh", "-c", shell], ServerScript(), address=ADDRESS)
 
 
-def test_only_final_failure_is_symbolized(monkeypatch):
+def test_asan_symbolizes_only_final_failure(monkeypatch):
     monkeypatch.delenv("ASAN_OPTIONS")
     outputs = []
 

@@ -44,7 +44,7 @@ def test_address_in_use_raises() -> None:
         pass
 
 
-def test_failure_note_abridges_output() -> None:
+def test_long_server_output_is_shortened() -> None:
     long = "print('ERROR: first', 'x' * 100_000, 'line\\n' * 14_000, '\\x1b[2Jlast', flush=True)\n"
     with pytest.raises(ZeroDivisionError) as failure, serving(program(long), f"@{NAME}"):
         raise ZeroDivisionError
@@ -71,7 +71,7 @@ def test_server_ignoring_sigterm_is_killed(monkeypatch: pytest.MonkeyPatch) -> N
 
 
 @pytest.mark.parametrize("services", [None, [ServiceMessages("shop")]])
-def test_server_with_custom_service(services) -> None:
+def test_server_may_offer_custom_service(services) -> None:
     source = LISTEN.replace(NAME, f"{NAME}-shop") + WAIT
     with (
         serving([sys.executable, "-IS", "-c", source], f"@{NAME}-{{service}}", services=services),

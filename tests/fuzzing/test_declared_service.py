@@ -100,7 +100,8 @@ def test_mutations_match_field_types():
     assert big_endian_count.data[20:22] == b"\1\2"
 
 
-def test_unsupported_field_error_has_hint():
+def test_unsupported_field_raises_type_error():
+    """The error suggests `register_strategy`, which makes the field usable."""
     currency = c.OneOf(c.Int16ub, [840, 978])
     bank = wire.ServiceMessages("bank")
     bank.request("pay", 1, "sum" / c.Struct("currency" / currency))
@@ -110,7 +111,7 @@ def test_unsupported_field_error_has_hint():
     assert first(valid(services=[bank])).data[16:] == b"\x03\xd2"
 
 
-def test_register_strategy_for_message():
+def test_message_can_have_custom_strategy():
     bank = wire.ServiceMessages("bank")
     pay = bank.request("pay", 1, "kind" / c.Byte, "value" / c.Switch(c.this.kind, {1: c.Int16ub}))
     register_strategy(pay, fields_of(pay, kind=st.just(1), value=st.just(2)))
@@ -119,12 +120,12 @@ def test_register_strategy_for_message():
 
 @few
 @given(attacks(services=[shop], damage=False, exclude=[STOP]))
-def test_attacks_skip_excluded_requests(steps):
+def test_excluded_requests_are_not_generated(steps):
     assert {step.service for step in steps if isinstance(step, Connect)} == {"shop"}
     assert not any(step.data[:4] == STOP.encode()[:4] for step in steps if isinstance(step, Send))
 
 
-def test_scripts_for_service_without_events():
+def test_service_without_events_can_be_fuzzed():
     for damage in (False, True):
         script = first(server_scripts(services=[shop], damage=damage), lambda script: script.actions)
         assert script.services == (shop,)
@@ -142,7 +143,7 @@ async def test_reply_waits_for_matching_request(transport):
     assert [PRICE.decode(data).price for data in prices] == [99, 0]
 
 
-def test_attack_sends_custom_probe():
+def test_health_check_sends_custom_request():
     silent = ServerScript(actions=(cases.Act.NEVER,), services=(shop,))
     with hostile_server(silent) as address:
         assert attack(address, (Connect(0, shop),), patience=30) == "served"
@@ -177,7 +178,7 @@ def sent(steps):
         (0, -22, "refused: the probe failed with error -22"),
     ],
 )
-def test_attack_checks_probe_result(success_code, error, expected):
+def test_health_check_verifies_error_code(success_code, error, expected):
     store = store_with(
         probe=lambda m: m.ping.encode(),
         success_code=lambda m: success_code,
@@ -188,7 +189,7 @@ def test_attack_checks_probe_result(success_code, error, expected):
         assert re.match(expected, attack(address, steps, patience=30))
 
 
-def test_recorded_steps_get_service_declaration():
+def test_recorded_steps_use_declared_service():
     recorded = (Connect(0, "shop"), Send(0, STOP.encode(), about="recorded"))
     strategy = attacks(services=[shop], conversations=[recorded], damage=False)
     steps = first(strategy, lambda steps: steps[:2] == recorded)
@@ -196,20 +197,20 @@ def test_recorded_steps_get_service_declaration():
     assert dataclasses.replace(steps[0], service="cmap").declaration is None
 
 
-def test_redeclared_service_inherits_probe():
+def test_redeclared_service_keeps_health_check():
     mine = wire.ServiceMessages("quorum")
     failure = Reply(Frame("quorum", "getquorate response", {"error": 12, "quorate": 0}))
     with hostile_server(ServerScript(actions=(failure,))) as address:
         assert attack(address, (Connect(0, mine),), patience=30).startswith("refused: ")
 
 
-def test_printed_case_keeps_service_declaration():
+def test_printed_case_refers_to_custom_service():
     step = eval(pretty(Connect(0, shop)), vars(cases) | {"shop": shop})
     assert (step.service, step.declaration) == ("shop", shop)
     assert pretty(Connect(0, wire.cmap.MESSAGES)) == "Connect(0, 'cmap')"
 
 
-def test_hints_exclude_requests():
+def test_service_can_exclude_requests():
     def shuts_down(steps):
         return any(data[:4] == struct.pack("=i", 3) for data in sent(steps))
 
@@ -219,7 +220,7 @@ def test_hints_exclude_requests():
         first(attacks(services=[store], damage=False), shuts_down, examples=50)
 
 
-def test_hints_supply_known_values():
+def test_service_can_supply_field_values():
     """The count field must match the length of the known value."""
     store = store_with(known_values=lambda m: {"layout": [b"open sesame"]})
     expected = struct.pack("=i4xi4xB", 2, 28, 11) + b"open sesame"
@@ -235,7 +236,7 @@ def test_hints_supply_known_values():
         ({"exclude": lambda m: [m.pong]}, "exclude may only contain requests"),
     ],
 )
-def test_invalid_hints_are_rejected(hints, message):
+def test_invalid_fuzz_settings_are_rejected(hints, message):
     with pytest.raises(ValueError, match=message):
         attacks(services=[store_with(**hints)])
 

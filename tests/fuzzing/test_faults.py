@@ -58,23 +58,23 @@ def test_injected_cmap_string_arrives_intact(client):
 
 
 @both_transports
-def test_disconnect_fault_fails_first_call(client, transport):
+def test_first_call_fails_after_early_disconnect(client, transport):
     fault = Fault("votequorum", "connection response", Act.ANSWER_LAST)
     assert "getinfo failed with 2" in output(client, fault, transport=transport)
 
 
-def test_scripts_include_early_disconnect():
+def test_early_disconnect_is_generated():
     scripts = server_scripts("shm", services=["votequorum"], damage=False)
     fault = Fault("votequorum", "connection response", Act.ANSWER_LAST)
     assert first(scripts, lambda script: fault in script.faults)
 
 
-def test_disconnect_reaches_dispatch(client):
+def test_dispatch_fails_after_disconnect(client):
     status = Fault("votequorum", "status response", Act.ANSWER_AND_CLOSE)
     assert "votequorum_dispatch failed with 2" in output(client, status)
 
 
-def test_node_kill_fault_causes_quorum_loss(client):
+def test_killing_nodes_causes_quorum_loss(client):
     fault = Fault("quorum", "getquorate response", Happening("kill", (2, 3)))
     assert "quorate 0" in output(client, fault)
 
@@ -84,7 +84,7 @@ def test_injected_event_reaches_client(client):
     assert "nodes 17" in output(client, Fault("votequorum", "connection response", emit))
 
 
-def test_run_records_modified_responses(client):
+def test_modified_responses_are_recorded(client):
     fault = Fault("quorum", "getquorate response", {"error": 6}, times=None)
     run = check_client(client, ServerScript(healthy=True, faults=(fault,)))
     responses = [frame.fields for frame in run.sent if frame.message == "getquorate response"]
@@ -92,7 +92,7 @@ def test_run_records_modified_responses(client):
     assert (run.returncode, run.stderr) == (0, "done\n")
 
 
-def test_faults_target_only_recorded_messages(client):
+def test_only_selected_messages_get_faults(client):
     healthy = check_client(client, ServerScript(healthy=True))
     sent = [frame for frame in healthy.sent if frame.service == "cmap"]
     received = {frame.message for frame in sent} | {"connection response"}
@@ -109,7 +109,7 @@ def test_faults_target_only_recorded_messages(client):
 
 @both_transports
 @pytest.mark.thorough
-def test_c_libraries_survive_the_faults(client, transport):
+def test_faults_do_not_crash_c_libraries(client, transport):
     healthy = check_client(client, ServerScript(transport, healthy=True))
 
     @settings(fuzz_settings, max_examples=60, phases=[Phase.generate], database=None, derandomize=True)
@@ -142,7 +142,7 @@ async def test_custom_service_responses_are_well_formed():
     ]
 
 
-async def test_fault_can_falsify_a_count():
+async def test_fault_can_corrupt_count_field():
     falsified, _ = await list_twice(Fault("store", "list response", {(Lie.COUNT, "n"): 9}))
     assert falsified[-2:] == bytes([9, 1])
     assert int.from_bytes(falsified[8:12], sys.byteorder) == len(falsified)

@@ -41,7 +41,7 @@ def without_symbols(monkeypatch):
     monkeypatch.setenv("ASAN_OPTIONS", "symbolize=0")  # Symbolizing takes most of the time.
 
 
-def test_server_counterexample_fails(c_server):
+def test_documented_server_bug_is_reproduced(c_server):
     recipe = load_recipe(c_server, "integer-overflow")
     with pytest.raises(ProgramFailed):
         recipe["test_server"].hypothesis.inner_test(counterexample(OWN_PAGE))
@@ -64,7 +64,8 @@ def shm_directory():
         yield directory
 
 
-def test_differential_counterexample_fails(shm_directory):
+def test_documented_mismatch_is_reproduced(shm_directory):
+    """The guide's calls give different results on the example server and on corosync."""
     name = f"own-{os.getpid()}"
     names = dict(vars(cases))
     exec(block(OWN_PAGE, "def test_same_results") + block(OWN_PAGE, "calls = ("), names)
@@ -90,7 +91,7 @@ def shop(c_server, host, tmp_path, monkeypatch):
         yield module.shop
 
 
-def test_shop_examples_match_page(shop, capsys):
+def test_custom_service_guide_is_accurate(shop, capsys):
     exec(block(SERVICE_PAGE, "trio.run"), {})
     assert f"This prints `{capsys.readouterr().out.strip()}`" in SERVICE_PAGE
 
@@ -103,7 +104,7 @@ def test_shop_examples_match_page(shop, capsys):
 
 
 @pytest.mark.thorough
-def test_shop_bug_is_found(shop):
+def test_bug_in_example_service_is_found(shop):
     names = {}
     exec(block(SERVICE_PAGE, "def test_shop"), names)
     with pytest.raises(ProgramFailed):

@@ -25,12 +25,12 @@ def test_recording_converts_to_steps() -> None:
     assert steps[1].about == "votequorum trackstart request"
 
 
-def test_server_survives_recorded_requests() -> None:
+def test_server_still_responds_after_replay() -> None:
     with simulated_cluster_in_thread(1) as cluster:
         assert {attack(cluster.address(1), steps, patience=30) for steps in TOOL} == {"served"}
 
 
-def test_attacks_start_from_recording() -> None:
+def test_some_cases_start_with_recorded_steps() -> None:
     steps = next(steps for steps in TOOL if steps[0] == Connect(0, "votequorum"))
     beginnings = set()
 

@@ -15,13 +15,13 @@ GETQUORATE = Call(0, "quorum", "getquorate")
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-def test_script_restarts_per_client(transport: TransportName) -> None:
+def test_script_is_restarted_for_each_client(transport: TransportName) -> None:
     yes = Reply(Frame("quorum", "getquorate response", {"error": 1, "quorate": 1}))
     with hostile_server(ServerScript(transport, actions=(yes,))) as address:
         assert [answers(address, [GETQUORATE, GETQUORATE]) for _ in range(2)] == [[True, False]] * 2
 
 
-def test_custom_address_is_served_until_exit(tmp_path: Path) -> None:
+def test_server_listens_on_custom_address(tmp_path: Path) -> None:
     with hostile_server(ServerScript(), f"{tmp_path}/{{service}}") as address:
         assert answers(address, [GETQUORATE]) == [False]
         assert answers(address, [Call(0, "votequorum", "setvotes", {"nodeid": 1, "votes": 1})]) == [None]

@@ -40,7 +40,7 @@ def test_quorumtool_runs_on_host(daemon: Daemon) -> None:
     assert "Quorate:          Yes" in shown.stdout
 
 
-def test_libquorum_models_report_members(shm_daemon: Daemon) -> None:
+def test_libquorum_v0_and_v1_report_members(shm_daemon: Daemon) -> None:
     ring = (1, ring_seq(shm_daemon))
     with CQuorum(model=0) as model0, CQuorum(model=1) as model1:
         assert (model0.trackstart(), model1.trackstart()) == (CS_OK, CS_OK)
@@ -80,7 +80,7 @@ def ring_seq(daemon: Daemon) -> int:
 
 
 @pytest.mark.parametrize("change", ["votes", "death", "client"])
-def test_pool_restores_shared_daemon(change: str, request: pytest.FixtureRequest) -> None:
+def test_shared_daemon_is_reset_between_tests(change: str, request: pytest.FixtureRequest) -> None:
     pool = request.getfixturevalue("daemon_pool")
     daemon: Daemon = pool.one_node("shm")
     with daemon.namespace():
@@ -118,7 +118,7 @@ async def test_cluster_partition_and_heal(cluster3: Cluster) -> None:
     assert all(status and status.quorate for status in cluster3.statuses().values())
 
 
-def test_pool_restores_shared_cluster(cluster3: Cluster, request: pytest.FixtureRequest) -> None:
+def test_shared_cluster_is_reset_between_tests(cluster3: Cluster, request: pytest.FixtureRequest) -> None:
     cluster3[2].kill()
     cluster3.isolate(1)
     restored: Cluster = request.getfixturevalue("daemon_pool").cluster3()
@@ -195,7 +195,7 @@ def test_fatal_signal_is_reported(start_daemon: StartDaemon) -> None:
 
 
 @pytest.mark.real_root
-def test_other_users_stale_shm_files_are_ignored() -> None:
+def test_shm_files_of_another_user_are_ignored() -> None:
     """A new daemon can get the pid of another user's dead daemon, whose files it cannot remove."""
     script = f"""
 import os, sys
@@ -225,7 +225,7 @@ def test_namespace_restored_on_exception(real_corosync: None, start_daemon: Star
     assert namespace.current() == home
 
 
-def test_interleaved_namespaces_raise(start_daemon: StartDaemon) -> None:
+def test_unnested_namespace_exit_raises(start_daemon: StartDaemon) -> None:
     home = namespace.current()
     one, two = (start_daemon(Config()).host.network.visit() for _ in range(2))
     one.__enter__()
@@ -297,7 +297,7 @@ def left_by(daemons: list[int]) -> list[Path]:
     return [path for pid in daemons for path in leftovers.SHARED_MEMORY.glob(f"*[-.]{pid}[-.]*")]
 
 
-def test_reap_skips_reused_pid() -> None:
+def test_cleanup_keeps_files_of_reused_pid() -> None:
     record = leftovers.SHARED_MEMORY / f"{leftovers.MARKER}.{os.getpid()}.1.{os.getpid()}.1"
     file = leftovers.SHARED_MEMORY / f"qb-{os.getpid()}-0-0-test"
     record.touch()
@@ -311,7 +311,7 @@ def test_reap_skips_reused_pid() -> None:
         record.unlink(missing_ok=True)
 
 
-async def test_eventually_returns_or_times_out() -> None:
+async def test_polling_helper_returns_or_times_out() -> None:
     values = iter([0, 0, 3])
     assert await eventually_async(lambda: next(values)) == 3
     with pytest.raises(DeadlineError, match="never: it stays 0"):

@@ -24,7 +24,7 @@ FOREVER = 10**6
 
 
 @all_backends(uvloop=True)
-async def test_scope_cancels_only_its_own_block() -> None:
+async def test_timeout_cancels_only_its_own_block() -> None:
     start = current_time()
     with move_on_after(FOREVER) as outer, move_on_after(0.01) as inner:
         await sleep(FOREVER)
@@ -72,7 +72,8 @@ async def test_zero_timeout_cancels_at_first_wait() -> None:
 
 
 @all_backends(uvloop=True)
-async def test_shield_defers_only_outer_deadline() -> None:
+async def test_shielded_call_ignores_outer_timeout() -> None:
+    """A timeout inside the shielded function still expires."""
     done = []
 
     async def last_steps(name: str) -> None:
@@ -101,7 +102,7 @@ async def test_shield_propagates_exception() -> None:
         await shielded(FOREVER, fail)
 
 
-def test_shield_survives_asyncio_run_shutdown() -> None:
+def test_shielded_call_finishes_at_loop_shutdown() -> None:
     done = []
     is_ending = asyncio.Event()
 
@@ -213,7 +214,7 @@ async def test_wait_for_any_consumes_no_event(server_thread: ServerThread) -> No
 
 
 @all_backends(without={"blocking": TASKS}, uvloop=True)
-async def test_wait_for_any_with_concurrent_calls(server_thread: ServerThread) -> None:
+async def test_wait_for_any_allows_concurrent_calls(server_thread: ServerThread) -> None:
     events: list[int] = []
     async with (
         await connect("held", address=server_thread.address) as first,
@@ -244,7 +245,7 @@ async def test_wait_for_any_with_concurrent_calls(server_thread: ServerThread) -
 
 
 @all_backends(without={"blocking": TASKS}, uvloop=True)
-async def test_wait_for_any_cancel_cleans_up(
+async def test_cancelled_wait_for_any_leaves_no_waiter(
     server_thread: ServerThread,
 ) -> None:
     async with (
@@ -263,7 +264,7 @@ async def test_wait_for_any_cancel_cleans_up(
 
 
 @all_backends(without={"blocking": TASKS}, uvloop=True)
-async def test_second_group_cancel_spares_parent_task() -> None:
+async def test_double_cancel_does_not_cancel_parent() -> None:
     async def cancel_again() -> None:
         try:
             await sleep(FOREVER)
@@ -279,7 +280,9 @@ async def test_second_group_cancel_spares_parent_task() -> None:
 
 
 @all_backends(without={"blocking": TASKS}, uvloop=True)
-async def test_late_background_cancel_is_ignored() -> None:
+async def test_cancel_after_work_is_done_is_ignored() -> None:
+    """The background task cancels too late, so the result is still returned."""
+
     async def work() -> str:
         await sleep(0.001)
         return "done"
@@ -306,7 +309,8 @@ def run_without_loop(coroutine: Coroutine[Any, Any, Any]) -> None:
         coroutine.close()
 
 
-def test_error_without_event_loop_lists_backends() -> None:
+def test_missing_event_loop_raises_runtime_error() -> None:
+    """The error lists the available backends."""
     with pytest.raises(RuntimeError, match=r"trio\.run.. or asyncio\.run.*votequorum_ipc\.blocking"):
         run_without_loop(Votequorum.initialize(address="@nobody"))
 
@@ -392,7 +396,7 @@ def test_trio_guest_mode_detected_as_trio(server_thread: ServerThread) -> None:
     assert names == ["trio", "asyncio"]
 
 
-def test_run_blocking_inside_running_loop(server_thread: ServerThread) -> None:
+def test_blocking_backend_runs_inside_asyncio(server_thread: ServerThread) -> None:
     async def inner() -> str:
         async with await connect("held", address=server_thread.address) as connection:
             await connection.request(request(IMMEDIATE))
@@ -405,7 +409,7 @@ def test_run_blocking_inside_running_loop(server_thread: ServerThread) -> None:
     asyncio.run(outer())
 
 
-def test_run_blocking_rejects_loop_awaitable() -> None:
+def test_blocking_backend_rejects_asyncio_sleep() -> None:
     async def wrong() -> None:
         await asyncio.sleep(0)
 
@@ -413,7 +417,9 @@ def test_run_blocking_rejects_loop_awaitable() -> None:
         blocking_backend.run_blocking(wrong())
 
 
-def test_deadline_stops_blocking_request_loop(server_thread: ServerThread) -> None:
+def test_timeout_interrupts_blocking_requests(server_thread: ServerThread) -> None:
+    """The timeout expires even if the server responds to every request immediately."""
+
     async def main() -> None:
         async with await connect("held", address=server_thread.address) as connection:
             with move_on_after(0.02) as scope:

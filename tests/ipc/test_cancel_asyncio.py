@@ -228,7 +228,7 @@ async def held(server_thread: ServerThread, connection: Connection, number: int)
 
 
 @all_backends(without=ASYNCIO_ONLY, uvloop=True)
-async def test_io_handoff_skips_cancelled_task(
+async def test_io_continues_after_task_is_cancelled(
     server_thread: ServerThread,
 ) -> None:
     """The task that was woken to take over the I/O is cancelled before it runs."""
@@ -294,7 +294,7 @@ class Crowd:
 
 
 @all_backends(without=ASYNCIO_ONLY, uvloop=True)
-async def test_random_cancels_spare_other_tasks(
+async def test_cancelling_does_not_affect_other_tasks(
     server_thread: ServerThread,
 ) -> None:
     async with await connect("held", address=server_thread.address) as connection:
@@ -322,7 +322,7 @@ async def test_random_cancels_spare_other_tasks(
 
 
 @all_backends(without=ASYNCIO_ONLY, uvloop=True)
-async def test_request_works_after_task_group_fails(server_thread: ServerThread) -> None:
+async def test_request_succeeds_after_task_group_error(server_thread: ServerThread) -> None:
     async def fail() -> None:
         await asyncio.sleep(0)
         raise LookupError
@@ -371,7 +371,7 @@ async def test_late_cancel_rolls_back_request(
 
 
 @pytest.mark.parametrize("cancel_all", [True, False], ids=["shutdown handler", "end of asyncio.run"])
-def test_shield_survives_cancel_of_all_tasks(cancel_all):
+def test_shielded_call_finishes_when_cancelled(cancel_all):
     """A timeout inside the shielded function still expires."""
     steps = []
 

@@ -125,7 +125,7 @@ async def test_call_to_frozen_daemon_is_cancellable(
 
 
 @pytest.mark.parametrize("transport", TRANSPORTS)
-async def test_cancelled_keys_frees_iterator(
+async def test_cancelled_key_listing_frees_iterator(
     transport: TransportName, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(votequorum_ipc.daemon.services.cmap, "MAX_HANDLES", 1)
@@ -205,7 +205,7 @@ async def test_calls_are_checkpoints(any_daemon: AnyDaemon) -> None:
             await call()
 
 
-async def test_random_cancels_spare_other_tasks(any_shm_daemon: AnyDaemon) -> None:
+async def test_cancelling_does_not_affect_other_tasks(any_shm_daemon: AnyDaemon) -> None:
     chance = random.Random(21)
     answers = 0
 

@@ -91,7 +91,7 @@ async def test_oversized_request_raises_too_big(connection: Connection) -> None:
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_pipelining_respects_response_capacity(connection: Connection, every_daemon: AnyDaemon) -> None:
+async def test_pipelining_loses_no_responses(connection: Connection, every_daemon: AnyDaemon) -> None:
     # If there is no space for a response, corosync drops it, and the caller would wait forever.
     answers: list[int] = []
 
@@ -126,7 +126,7 @@ async def test_concurrent_requests_get_own_responses(connection: Connection) -> 
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_deferred_response_is_not_mismatched(
+async def test_delayed_response_reaches_right_caller(
     connection: Connection,
 ) -> None:
     register = votequorum.QDEVICE_REGISTER.encode(name="device")
@@ -149,7 +149,8 @@ async def test_deferred_response_is_not_mismatched(
 
 
 @all_backends()
-async def test_usable_after_cancelled_deferred_call(connection: Connection, every_daemon: AnyDaemon) -> None:
+async def test_deferred_call_can_be_cancelled(connection: Connection, every_daemon: AnyDaemon) -> None:
+    """The connection remains usable afterwards."""
     register = votequorum.QDEVICE_REGISTER.encode(name="device")
     for is_frozen in [True, False] * 10:
         # A running daemon may or may not respond in time.
@@ -161,7 +162,7 @@ async def test_usable_after_cancelled_deferred_call(connection: Connection, ever
 
 
 @all_backends()
-async def test_flow_control_refuses_only_at_level_1(connection: Connection, every_daemon: AnyDaemon) -> None:
+async def test_flow_control_level_1_raises_try_again(connection: Connection, every_daemon: AnyDaemon) -> None:
     set_flow_control(every_daemon, 1)
     with pytest.raises(TryAgain, match="flow control"):
         await connection.request(GETINFO)
@@ -247,7 +248,7 @@ async def test_many_connections_leak_nothing(every_daemon: AnyDaemon) -> None:
 
 
 @all_backends()
-async def test_daemon_close_detected_before_send(
+async def test_request_raises_if_daemon_closed_ring(
     any_shm_daemon: AnyDaemon,
 ) -> None:
     async with await connect("votequorum") as connection:
@@ -259,7 +260,7 @@ async def test_daemon_close_detected_before_send(
             await connection.request(GETINFO)
 
 
-async def test_event_survives_cancelled_waiter() -> None:
+async def test_cancelled_waiter_loses_no_event() -> None:
     """Another task receives the event after the waiter is cancelled, but before the waiter runs."""
     async with simulated_cluster(nodes=2) as cluster:
         handle = await cluster.connect(1)

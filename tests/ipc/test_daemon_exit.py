@@ -101,9 +101,8 @@ async def test_daemon_exit_raises_library(start_daemon: StartDaemon, transport: 
         await eventually_async(lambda: not list(Path("/dev/shm").glob(f"qb-{pid}-{os.getpid()}-*")))
 
 
-async def test_leaked_handle_removes_dead_daemon_files(
-    start_daemon: StartDaemon, transport: Transport
-) -> None:
+async def test_gc_removes_files_of_dead_daemon(start_daemon: StartDaemon, transport: Transport) -> None:
+    """An unclosed handle removes the files when it is garbage collected."""
     daemon = start_daemon(Config(transport=transport))
     with assert_no_leaks(), daemon.namespace():
         forgotten = [await Votequorum.initialize()]

@@ -20,7 +20,7 @@ ROLLBACK = 77
 
 
 @all_backends()
-async def test_one_request_in_ring_until_daemon_wakes(shm_daemon):
+async def test_frozen_daemon_is_sent_only_one_request(shm_daemon):
     """No request is published while an earlier request can still wake the daemon."""
     async with connect("votequorum") as connection:
         ring = connection._transport._request
@@ -46,7 +46,7 @@ async def close_with_deferred_request(server):
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 @all_backends()
-async def test_socket_lingers_for_deferred_response(transport):
+async def test_socket_stays_open_until_response(transport):
     """The server keeps its client until it has responded, although closing didn't wait."""
     with threaded_server(transport) as server, assert_no_leaks():
         await close_with_deferred_request(server)
@@ -80,7 +80,7 @@ async def test_exit_rolls_back_pending_request(transport):
 
 
 @all_backends()
-async def test_early_response_is_not_rolled_back():
+async def test_exit_does_not_undo_answered_request():
     """Another client may rely on the registration by the time that the process exits."""
     with threaded_server("shm") as server:
         await close_with_deferred_request(server)
@@ -106,7 +106,7 @@ async def close_with_unread_registration(vq):
     await vq.finalize()
 
 
-async def test_unread_registration_is_withdrawn(shm_daemon):
+async def test_closing_withdraws_unread_request(shm_daemon):
     lingering.release_finished()
     with assert_no_leaks():
         vq = await Votequorum.initialize()
@@ -116,7 +116,7 @@ async def test_unread_registration_is_withdrawn(shm_daemon):
         assert (await other.getinfo()).qdevice_name != "unread"
 
 
-async def test_unread_datagram_keeps_its_socket(socket_daemon):
+async def test_socket_stays_open_until_request_is_read(socket_daemon):
     """A datagram can't be withdrawn, and corosync may read it before it notices a disconnect."""
 
     def is_released():

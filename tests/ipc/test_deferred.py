@@ -172,7 +172,7 @@ def test_response_after_one_minute_is_received(
 
 
 @pytest.mark.parametrize("backend_name", CLOCKED_RUNNERS)
-def test_response_found_despite_stale_byte_count(
+def test_stale_byte_count_does_not_hide_response(
     server_thread: ServerThread, backend_name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The kernel may still count a notification byte that the service has already read."""
@@ -188,7 +188,7 @@ def test_response_found_despite_stale_byte_count(
 
 
 @pytest.mark.parametrize("backend_name", CLOCKED_RUNNERS)
-def test_usable_after_deferred_call_times_out(
+def test_connection_is_usable_after_timeout(
     server_thread: ServerThread, backend_name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def main() -> None:
@@ -203,9 +203,10 @@ def test_usable_after_deferred_call_times_out(
 
 
 @pytest.mark.parametrize("backend_name", ["trio", "asyncio"])
-def test_deferred_call_delays_calls_not_events(
+def test_deferred_call_does_not_delay_events(
     server_thread: ServerThread, backend_name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """Later calls do wait for the deferred response."""
     order: list[str] = []
 
     async def defer(connection: Connection) -> None:

@@ -46,7 +46,7 @@ async def is_refused(limit: contextlib.AbstractContextManager[None]) -> bool:
             return "Too many open files" in str(error)
 
 
-def test_blocking_connect_handles_each_fd_limit(
+def test_blocking_connect_raises_when_out_of_fds(
     daemon: Daemon,
 ) -> None:
     with blocking.Votequorum.initialize() as handle:
@@ -109,7 +109,7 @@ async def main(address):
 
 @pytest.mark.parametrize("loop", ["trio", "asyncio"])
 @pytest.mark.slow
-def test_first_calls_without_fds_recover(loop: str) -> None:
+def test_calls_succeed_once_fds_are_available(loop: str) -> None:
     """In a new process, the calls fail with `CsError`, and work once file descriptors are free."""
     with simulated_cluster_in_process(1) as cluster:
         argument = {"trio": ", sys.argv[1]", "asyncio": "(sys.argv[1])"}[loop]
@@ -120,7 +120,7 @@ def test_first_calls_without_fds_recover(loop: str) -> None:
     assert (done.stdout.splitlines(), done.stderr) == ([refused, "UNKNOWN", "True QUORATE"], "")
 
 
-async def test_fileno_without_fds_keeps_handle_usable(
+async def test_handle_is_usable_after_fileno_fails(
     daemon: Daemon,
 ) -> None:
     with assert_no_leaks():
@@ -134,7 +134,7 @@ async def test_fileno_without_fds_keeps_handle_usable(
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-async def test_simulator_survives_fd_exhaustion(transport: str) -> None:
+async def test_simulator_keeps_serving_when_out_of_fds(transport: str) -> None:
     async with simulated_cluster(1, transport=transport) as cluster:  # type: ignore[arg-type]
         served = await cluster.connect(1)
         for descriptors in range(1, 8):
@@ -171,7 +171,7 @@ async def test_all_fds_are_close_on_exec(daemon: Daemon) -> None:
         assert b"socket:" not in child.stdout
 
 
-async def test_watcher_handles_each_fd_limit(
+async def test_watcher_reports_error_at_each_fd_limit(
     daemon: Daemon,
 ) -> None:
     """Whatever the file descriptor limit, we either report a lost connection or report every change."""
@@ -196,7 +196,7 @@ async def test_watcher_handles_each_fd_limit(
     assert losses == {"shm": 17, "socket": 10}[daemon.config.transport]
 
 
-async def test_cancelled_read_once_closes_connections(
+async def test_cancelled_status_query_leaks_nothing(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     read = overview.read_links

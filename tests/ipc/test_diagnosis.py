@@ -98,7 +98,8 @@ def test_dead_daemon_not_blamed_on_dev_shm() -> None:
 
 
 @pytest.mark.real_root
-def test_user_namespace_advice_names_outer_uid(daemon: Daemon) -> None:
+def test_access_error_shows_host_uid(daemon: Daemon) -> None:
+    """In a user namespace, the error names the uid that the daemon sees."""
     said = connect_output(daemon, before=IN_A_USER_NAMESPACE, arguments=f"server_uids={{{NOBODY}}}")
     assert contains_all(said, "Access", "uid 65534, gid 65534", "uid 0, gid 0", "uid: 65534")
 
@@ -124,7 +125,7 @@ def test_other_network_namespace_is_diagnosed(real_corosync: None) -> None:
         (False, False, "different network namespace"),
     ],
 )
-async def test_connect_error_names_one_cause(
+async def test_connect_error_gives_only_one_cause(
     monkeypatch: pytest.MonkeyPatch, shares: bool | None, in_a_container: bool, cause: str
 ) -> None:
     monkeypatch.setattr(diagnosis, "_listens", lambda *_: False)
@@ -144,7 +145,7 @@ async def test_newline_in_socket_name_is_tolerated(tmp_path: Path) -> None:
             await connect("votequorum", address=f"{tmp_path}/votequorum")
 
 
-def test_fallbacks_without_proc(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_procfs_is_not_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
     def missing(path: str) -> str:
         raise FileNotFoundError(path)
 

@@ -57,7 +57,7 @@ async def test_daemon_buffers_events_for_idle_handle(
             assert await quiet.next_event() == ExpectedVotesNotification(7, votes)
 
 
-async def test_queue_full_raised_after_queued_events(
+async def test_queued_events_precede_overflow_error(
     many_votes_daemon: Daemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(exchange, "MAX_UNREAD_EVENT_BYTES", 50 * (40 + event_queue._OVERHEAD))
@@ -88,7 +88,7 @@ def full(handle: Votequorum) -> bool:
 
 
 @pytest.mark.parametrize("transport", TRANSPORTS)
-async def test_membership_events_ordered_up_to_limit(
+async def test_full_queue_keeps_events_in_order(
     transport: TransportName, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(exchange, "MAX_UNREAD_EVENT_BYTES", 1 << 17)

@@ -158,7 +158,7 @@ def test_responses_match_calls_in_order() -> None:
     assert it.sends() == []
 
 
-def test_send_limited_by_response_capacity() -> None:
+def test_request_waits_for_response_buffer_space() -> None:
     it = subject(room=10)
     for _ in range(3):  # the capacity is released after each round
         for cost in (6, 4, 1):
@@ -172,7 +172,7 @@ def test_send_limited_by_response_capacity() -> None:
 
 
 @pytest.mark.parametrize("others", [0, 1])
-def test_lone_call_may_exceed_capacity(others: int) -> None:
+def test_call_with_huge_response_is_sent_alone(others: int) -> None:
     it = subject(room=10)
     it.call(b"large", 1000)
     for _ in range(others):
@@ -185,7 +185,7 @@ def test_lone_call_may_exceed_capacity(others: int) -> None:
 
 
 @pytest.mark.parametrize("calls", [1, 3])
-def test_send_limited_by_max_unanswered(calls: int) -> None:
+def test_unanswered_requests_are_limited(calls: int) -> None:
     it = subject(places=0)
     for _ in range(calls):
         it.call(b"x")
@@ -228,7 +228,7 @@ def test_partial_send_is_resumed() -> None:
     assert [call.response for call in calls] == [b"1", b"2"]
 
 
-def test_only_posted_calls_survive_flow_control() -> None:
+def test_flow_control_fails_only_awaited_calls() -> None:
     """A posted request has no caller that could retry it."""
     it = subject()
     it.wire.level = 1
@@ -242,7 +242,7 @@ def test_only_posted_calls_survive_flow_control() -> None:
     assert it.sends() == [b"posted"]
 
 
-def test_response_to_posted_call_is_dropped() -> None:
+def test_unwanted_response_is_discarded() -> None:
     it = subject()
     it.call(b"posted", undo=lambda _: None).wanted = False
     call = it.call(b"call")
@@ -273,7 +273,7 @@ SERVERS: Final = st.fixed_dictionaries(
 
 
 @given(SERVERS, st.booleans())
-def test_send_immediately_matches_queued_send(server: dict[str, Any], events_wanted: bool) -> None:
+def test_immediate_and_queued_sends_agree(server: dict[str, Any], events_wanted: bool) -> None:
     def outcome(short: bool) -> tuple[Any, ...]:
         it = subject()
         vars(it.wire).update({name: copy.copy(value) for name, value in server.items()})
@@ -303,7 +303,7 @@ def test_cancelled_unsent_call_is_not_sent() -> None:
     assert it.sends() == []
 
 
-def test_cancelled_call_response_is_discarded() -> None:
+def test_response_to_cancelled_call_is_discarded() -> None:
     it = subject()
     cancelled, call = it.call(b"a"), it.call(b"b")
     it.send()
@@ -319,7 +319,7 @@ def undoing(answer: bytes) -> bytes:
     return b"undo " + answer
 
 
-def test_undo_precedes_later_calls() -> None:
+def test_rollback_is_sent_before_later_calls() -> None:
     it = subject()
     calls = [it.call(b"a", undo=undoing), it.call(b"b", undo=undoing), it.call(b"c")]
     it.send()
@@ -355,7 +355,7 @@ def failing(_: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("undo", [lambda _: None, failing, None])
-def test_missing_or_failed_undo_sends_nothing(undo: Undo | None) -> None:
+def test_unavailable_rollback_is_skipped(undo: Undo | None) -> None:
     """The `undo` function may be missing, return None or raise."""
     it = subject()
     answered, under_way = it.call(b"a", undo=undo), it.call(b"b", undo=undo)
@@ -387,7 +387,7 @@ def test_no_undo_after_connection_failure() -> None:
     assert not it._unsent
 
 
-def test_abandon_takes_constant_time() -> None:
+def test_cancelling_a_call_takes_constant_time() -> None:
     looks = 0
 
     class Counted(PendingCall):
@@ -476,7 +476,7 @@ def test_failure_wakes_all_event_waiters() -> None:
     assert {*it.woken} == {*waiters}
 
 
-def test_oserror_fails_calls_with_library() -> None:
+def test_oserror_becomes_library_error() -> None:
     it = subject()
     call = it.call(b"a")
     it.send()
@@ -513,7 +513,7 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> Callable[[float], None]:
     return set_
 
 
-def test_file_lengths_checked_every_200_us(
+def test_file_sizes_are_checked_every_200_us(
     clock: Callable[[float], None],
 ) -> None:
     it = subject()

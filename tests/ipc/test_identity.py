@@ -82,7 +82,7 @@ async def test_impostor_on_default_address_is_rejected(
     assert "server_uids={65534}" in str(caught.value)
 
 
-async def test_server_uids_allows_other_user(impostor: Host) -> None:
+async def test_user_in_server_uids_is_trusted(impostor: Host) -> None:
     async with await Votequorum.initialize(server_uids={NOBODY}) as handle:
         assert handle.connection.server_uid == NOBODY
         assert (await handle.getinfo()).node_id == 1
@@ -114,7 +114,7 @@ def test_unprivileged_user_trusts_own_server(host: Host, tmp_path: Path) -> None
         assert (done.returncode, done.stderr) == (0, "")
 
 
-def test_status_command_names_impostor(impostor: Host) -> None:
+def test_status_command_prints_untrusted_uid(impostor: Host) -> None:
     done = impostor.run([*COMMAND, "status"], env=ENVIRONMENT)
     assert done.returncode == 1
     assert "uid 65534 (nobody)" in done.stderr
@@ -176,7 +176,7 @@ REFUSAL = CONNECTION_RESPONSE.encode(
     ids=["default", "server_uids", "address"],
 )
 @pytest.mark.real_root
-async def test_root_reply_from_untrusted_listener_fails(host: Host, arguments: dict[str, Any]) -> None:
+async def test_listener_uid_is_checked_if_root_replies(host: Host, arguments: dict[str, Any]) -> None:
     """For example, another user could start a setuid program with the accepted socket as its stdout."""
     with host.namespace(), trio.socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as listener:
         await listener.bind(abstract("votequorum"))
@@ -197,7 +197,7 @@ async def test_root_reply_from_untrusted_listener_fails(host: Host, arguments: d
 
 @pytest.mark.usefixtures("real_corosync")
 @pytest.mark.real_root
-async def test_given_socket_creator_is_not_checked() -> None:
+async def test_creator_of_passed_socket_is_not_checked() -> None:
     with as_nobody():
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_STREAM)
     with ours, theirs:
@@ -260,9 +260,11 @@ def test_setuid_program_distrusts_real_uid(
         check_server(Credentials(7, 1000, 1000), WHERE, None, is_default_address=True)
 
 
-def test_overflow_uid_is_unknown_without_proc(
+def test_uid_65534_is_untrusted_without_procfs(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    """Without /proc, the overflow uid might stand for any unmapped user."""
+
     def missing(path: str) -> str:
         raise FileNotFoundError(path)
 

@@ -114,7 +114,7 @@ async def test_forked_child_cannot_use_handle(
         assert events == [NodelistNotification, QuorumNotification]
 
 
-async def test_fork_during_call_spares_parent_tasks(daemon: Daemon) -> None:
+async def test_pending_calls_complete_after_fork(daemon: Daemon) -> None:
     answers: list[object] = []
 
     async def note(call: Callable[[], Awaitable[object]]) -> None:
@@ -132,9 +132,10 @@ async def test_fork_during_call_spares_parent_tasks(daemon: Daemon) -> None:
     assert answers == ["NodeInfo"] * 50 + ["NodelistNotification"]
 
 
-async def test_finalize_disconnects_despite_live_fork(
+async def test_forked_child_does_not_delay_disconnect(
     start_daemon: StartDaemon,
 ) -> None:
+    """`finalize` disconnects even while a forked child is still running."""
     daemon = start_daemon(Config())
     with daemon.namespace():
         handle = await Votequorum.initialize()
@@ -220,7 +221,8 @@ class ReferenceCycle:
         self.itself = self
 
 
-async def test_gc_of_handle_in_cycle_warns_and_frees(daemon: Daemon) -> None:
+async def test_gc_frees_handle_in_reference_cycle(daemon: Daemon) -> None:
+    """Collecting the open handle also emits a `ResourceWarning`."""
     with assert_no_leaks():
         knot = ReferenceCycle(await Votequorum.initialize())
         knot.handle.fileno()  # type: ignore[attr-defined]

@@ -42,7 +42,7 @@ def connect_as(daemon: Daemon, uid: int, gid: int) -> str:
     return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
 
 
-def test_unauthorized_user_gets_uidgid_advice(daemon: Daemon) -> None:
+def test_access_error_suggests_uidgid(daemon: Daemon) -> None:
     said = connect_as(daemon, NOBODY, NOBODY)
     assert said.startswith("Access the abstract socket 'votequorum' denied access to uid 65534, gid 65534.")
     assert "'uidgid {', 'uid: 65534' and '}', each on its own line" in said
@@ -55,7 +55,7 @@ def test_configured_uid_is_accepted(start_daemon: StartDaemon, transport: str) -
 
 
 @all_backends()
-async def test_no_listener_error_names_address(daemon: Daemon) -> None:
+async def test_connect_error_includes_address(daemon: Daemon) -> None:
     with assert_no_leaks():
         with pytest.raises(
             Library, match=r"nothing is listening on the abstract socket 'nobody-is-here'.*\{service\}"
@@ -95,7 +95,7 @@ async def test_all_address_forms_connect(daemon: Daemon) -> None:
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 @all_backends()
-async def test_filesystem_socket_by_path(start_daemon: StartDaemon, transport: str) -> None:
+async def test_address_can_be_a_filesystem_path(start_daemon: StartDaemon, transport: str) -> None:
     daemon = start_daemon(Config(transport=transport, filesystem_sockets=True))  # type: ignore[arg-type]
     with daemon.namespace():
         template = str(daemon.socket_path("votequorum")).replace("votequorum", "{service}")

@@ -75,7 +75,7 @@ async def test_request_all_preserves_order(daemon: Daemon) -> None:
         assert await connection.request_all([]) == []
 
 
-async def test_request_all_under_flow_control(daemon: Daemon) -> None:
+async def test_batch_gets_try_again_under_flow_control(daemon: Daemon) -> None:
     """Each request gets `TryAgain` as its result. An oversized request raises `TooBig`."""
     async with await connect("votequorum") as connection:
         set_flow_control(daemon, 1)
@@ -109,7 +109,7 @@ async def test_request_all_returns_errors_on_disconnect(
         await connection.request_all([numbered(ECHO)])
 
 
-async def test_request_works_after_cancelled_batch(daemon: Daemon) -> None:
+async def test_request_succeeds_after_cancelled_batch(daemon: Daemon) -> None:
     async with await connect("votequorum") as connection:
         for _ in range(20):
             with daemon.frozen(), trio.move_on_after(0.001) as scope:
@@ -118,7 +118,7 @@ async def test_request_works_after_cancelled_batch(daemon: Daemon) -> None:
             assert reply_error(await connection.request(GETINFO)) == CsErrorCode.OK
 
 
-async def test_one_way_interleaved_with_requests(
+async def test_one_way_and_normal_requests_stay_in_order(
     served: tuple[RecordingService, Connection],
 ) -> None:
     service, connection = served
@@ -200,9 +200,10 @@ async def test_one_way_backlog_does_not_block_corosync(
 
 
 @pytest.mark.parametrize("cancel_first", [False, True])
-async def test_undo_precedes_later_requests(
+async def test_cancelled_request_is_undone_first(
     served: tuple[RecordingService, Connection], cancel_first: bool
 ) -> None:
+    """The undo request is sent before any later request."""
     service, connection = served
 
     def undo(answer: bytes) -> bytes:
@@ -228,9 +229,10 @@ async def test_undo_precedes_later_requests(
     assert service.came == [(MAKE, 7), (TAKE_BACK, 7), (ECHO, 8)]
 
 
-async def test_post_is_sent_immediately_and_in_order(
+async def test_posted_request_is_sent_immediately(
     served: tuple[RecordingService, Connection],
 ) -> None:
+    """Later requests get their own responses, and `post` doesn't raise after `aclose`."""
     service, connection = served
     connection.post(numbered(ECHO, 1))
     await eventually_async(lambda: service.came)

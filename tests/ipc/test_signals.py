@@ -149,7 +149,7 @@ def test_interrupted_wait_consumes_no_event(daemon: Daemon, blocking_clock) -> N
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 @pytest.mark.slow
-def test_interrupted_watcher_query_recovers() -> None:
+def test_watcher_recovers_after_interrupt() -> None:
     with (
         simulated_cluster_in_process(nodes=3) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
@@ -171,7 +171,9 @@ def test_interrupted_watcher_query_recovers() -> None:
     assert place > 300
 
 
-def test_call_in_handler_gets_response_or_busy(daemon):
+def test_reentrant_call_completes_or_raises_busy(daemon):
+    """A signal handler calls the handle at every point of another call."""
+
     def handler():
         with pytest.raises((NotExist, Busy)) as raised:
             vq.getinfo(UNKNOWN, timeout=DEADLINE)
@@ -231,7 +233,7 @@ def test_no_callback_after_finalize(shm_daemon):
 
 
 @pytest.mark.parametrize("client", [Votequorum, Cpg])
-def test_finalize_on_real_signal_stops_dispatch(daemon, client):
+def test_finalize_in_signal_handler_stops_dispatch(daemon, client):
     states = []
     with (
         assert_no_leaks(),
@@ -244,7 +246,8 @@ def test_finalize_on_real_signal_stops_dispatch(daemon, client):
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 @pytest.mark.parametrize("method", ["next_event", "next_event_nowait", "events", "dispatch"])
-def test_interrupt_loses_event_only_at_last_step(shm_daemon, method):
+def test_interrupts_lose_at_most_one_event(shm_daemon, method):
+    """Of all the points at which the call can be interrupted, at most one loses the event."""
     events, lost = [], 0
     with Votequorum.initialize(nodelist_notify=events.append) as vq:
         take = {
@@ -269,7 +272,7 @@ def test_interrupt_loses_event_only_at_last_step(shm_daemon, method):
 
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
-def test_interrupt_does_not_strand_other_threads(daemon):
+def test_other_threads_do_not_hang_after_interrupt(daemon):
     with ThreadPoolExecutor(2) as pool:
         for place in itertools.count(1):
             with Votequorum.initialize() as vq:

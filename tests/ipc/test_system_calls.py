@@ -51,7 +51,7 @@ async def run_sample(one: Subject, scenarios: Iterable[str], sample: int) -> lis
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 @pytest.mark.slow
-async def test_syscall_faults_with_simulator(transport: TransportName) -> None:
+async def test_failed_syscall_is_safe_with_simulator(transport: TransportName) -> None:
     async with (
         simulated_cluster(1, transport=transport, device=DeviceConfig(votes=1)) as cluster,
         subject(cluster.address(1)) as one,
@@ -60,14 +60,14 @@ async def test_syscall_faults_with_simulator(transport: TransportName) -> None:
     assert any(outcome.injected for outcome in outcomes)
 
 
-async def test_syscall_faults_with_corosync(shm_daemon: Daemon) -> None:
+async def test_failed_syscall_is_safe_with_corosync(shm_daemon: Daemon) -> None:
     async with subject(command=shm_daemon.host.command([])) as one:
         outcomes = await run_sample(one, ["calls", "status", "watch"], SAMPLE)
     assert any(outcome.injected for outcome in outcomes)
 
 
 @pytest.mark.slow
-async def test_enobufs_on_notification_fails_call() -> None:
+async def test_enobufs_from_sendto_raises_cs_error() -> None:
     async with simulated_cluster(1) as cluster, subject(cluster.address(1)) as one:
         for number in range(2, 5):
             outcome = await one.run(Case("calls", "sendto", "ENOBUFS", number))
@@ -105,7 +105,7 @@ async def test_recv_or_epoll_failure_does_not_hang(transport: TransportName) -> 
     assert any(outcome.injected for outcome in outcomes)
 
 
-def test_leak_or_unexpected_error_fails_verdict() -> None:
+def test_harness_detects_leaks_and_wrong_errors() -> None:
     case = Case("calls", "openat", "EMFILE", 1)
     good = Outcome(failures=("CsError",), text="", descriptors=0, mappings=0, injected=True)
     assert verdict(case, good) is None

@@ -24,7 +24,7 @@ from votequorum_ipc.types import TransportName
 
 
 @pytest.mark.parametrize("transport", TRANSPORTS)
-async def test_io_handoff_skips_already_answered_task(
+async def test_finished_task_hands_io_to_waiting_task(
     transport: TransportName,
 ) -> None:
     """The task that was woken to take over the I/O gets its response before it runs."""
@@ -89,7 +89,8 @@ async def test_response_found_after_missed_epoll_event(
             nursery.cancel_scope.cancel()
 
 
-async def test_cancel_during_close_uses_no_closed_fd() -> None:
+async def test_close_right_after_cancel_does_not_raise() -> None:
+    """The cancelled task must not use a file descriptor that has been closed."""
     service, address = DeferringService(), f"@held-{secrets.token_hex(8)}"
     async with open_server(transport="shm") as server:
         server.listen(service, address)
@@ -122,7 +123,7 @@ async def test_failed_connect_closes_given_socket(closed_before: bool) -> None:
 @pytest.mark.parametrize("transport", TRANSPORTS)
 @pytest.mark.parametrize("waiter_is_first", [False, True])
 @all_backends(without={"blocking": TASKS}, uvloop=True)
-async def test_event_waiter_survives_cancelled_call(transport: TransportName, waiter_is_first: bool) -> None:
+async def test_cancelled_call_does_not_block_events(transport: TransportName, waiter_is_first: bool) -> None:
     """The task that starts first does the I/O. If that task is cancelled, the other one must take over."""
     with threaded_server(transport) as server, fail_after(DEADLINE):
         async with await connect("held", address=server.address) as connection, task_group() as outer:
@@ -160,7 +161,7 @@ def test_other_thread_cannot_take_queued_event() -> None:
     assert ["belongs to another thread" in str(error) for error in errors] == [True] * 3
 
 
-def test_ctrl_c_in_wait_for_any_is_not_grouped() -> None:
+def test_ctrl_c_raises_plain_keyboard_interrupt() -> None:
     """`KeyboardInterrupt` is raised directly, not inside an exception group."""
 
     async def press_when_all_wait() -> None:

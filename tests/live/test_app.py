@@ -142,7 +142,7 @@ async def test_stale_response_shows_unknown(three_nodes: SimulatedClusterProxy) 
 
 
 @in_asyncio
-async def test_unknown_period_starts_at_last_response(
+async def test_state_is_unknown_since_last_response(
     three_nodes: SimulatedClusterProxy,
 ) -> None:
     """The period ends with the next response."""
@@ -221,7 +221,7 @@ async def running_app(address: str | None, *, patience: float = 20) -> AsyncIter
 
 
 @in_asyncio
-async def test_tracks_partition_and_restart(
+async def test_partition_and_restart_are_displayed(
     three_nodes: SimulatedClusterProxy,
 ) -> None:
     async with running_app(three_nodes.address(1)) as app:
@@ -255,7 +255,7 @@ async def test_link_failure_is_displayed(three_nodes: SimulatedClusterProxy) -> 
 
 
 @in_asyncio
-async def test_no_provider_shows_unknown() -> None:
+async def test_state_is_unknown_without_quorum_provider() -> None:
     with simulated_cluster_in_thread(2, provider="") as cluster:
         async with running_app(cluster.address(1)) as app:
             await app.until(QuorumState.UNKNOWN, "without a quorum provider")
@@ -298,7 +298,9 @@ async def test_frozen_corosync_shows_unknown(shm_daemon: Daemon) -> None:
 
 @pytest.mark.parametrize("width", [1, 10])
 @in_asyncio
-async def test_very_narrow_terminal(three_nodes: SimulatedClusterProxy, tmp_path: Path, width: int) -> None:
+async def test_state_is_truncated_in_narrow_terminal(
+    three_nodes: SimulatedClusterProxy, tmp_path: Path, width: int
+) -> None:
     three_nodes.kill(2, 3)
     async with drive_app(three_nodes.address(1), size=(width, 40), directory=tmp_path) as driver:
         await driver.press("s")

@@ -129,7 +129,7 @@ def test_dumb_terminal_is_refused() -> None:
         assert there.process.wait(DEADLINE) == os.EX_USAGE
 
 
-def test_missing_textual_has_install_hint(
+def test_missing_dependency_prints_pip_command(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(live, "find_spec", lambda name: None)

@@ -38,14 +38,14 @@ def test_prediction_matches_simulator(config: ClusterConfig) -> None:
             cluster.up(lost)
 
 
-def test_prediction_with_unknown_margin() -> None:
+def test_outcome_is_unknown_without_tolerance_data() -> None:
     with simulated_cluster_in_thread(2) as cluster:
         status = status_of(cluster)
     assert outlook(replace(status, margin=None), 2, status.names) == "If node2 fails, the outcome is unknown"
     assert outlook(None, 2, {}) == "If node 2 fails, the outcome is unknown"
 
 
-def test_prediction_without_quorum() -> None:
+def test_inquorate_cluster_has_no_quorum_to_lose() -> None:
     with simulated_cluster_in_thread(3) as cluster:
         cluster.kill(2, 3)
         status = status_of(cluster)

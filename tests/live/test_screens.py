@@ -39,13 +39,13 @@ async def test_shows_unknown_before_first_response() -> None:
 
 
 @in_asyncio
-async def test_three_nodes_with_links(three_nodes: SimulatedClusterProxy) -> None:
+async def test_screen_of_healthy_cluster(three_nodes: SimulatedClusterProxy) -> None:
     async with drive_app(three_nodes.address(1)) as driver:
         assert_matches_snapshot("three-nodes", driver)
 
 
 @in_asyncio
-async def test_partition_and_heal(
+async def test_screen_during_and_after_partition(
     three_nodes: SimulatedClusterProxy,
 ) -> None:
     async with drive_app(three_nodes.address(1)) as driver:
@@ -62,7 +62,7 @@ async def test_partition_and_heal(
 
 
 @in_asyncio
-async def test_device_votes_no(with_device: SimulatedClusterProxy) -> None:
+async def test_screen_when_device_withholds_vote(with_device: SimulatedClusterProxy) -> None:
     with contextlib.closing(FakeDevice(with_device.address(1))) as device:
         device.vote(True)
         async with drive_app(with_device.address(1)) as driver:
@@ -79,7 +79,7 @@ async def test_device_votes_no(with_device: SimulatedClusterProxy) -> None:
 
 
 @in_asyncio
-async def test_daemon_death_and_restart(three_nodes: SimulatedClusterProxy) -> None:
+async def test_screen_during_and_after_daemon_restart(three_nodes: SimulatedClusterProxy) -> None:
     async with drive_app(three_nodes.address(1)) as driver:
         driver.clock.advance(5)
         three_nodes.kill(1)

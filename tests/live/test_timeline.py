@@ -94,7 +94,7 @@ def unknown(*changes: Change) -> QuorumView:
         "nothing told",
     ],
 )
-def test_cause_of_quorum_change(told: QuorumView, cause: str) -> None:
+def test_cause_of_quorum_change_is_described(told: QuorumView, cause: str) -> None:
     position = next(at for at, change in enumerate(told.changes) if isinstance(change, QuorumChanged))
     assert cause_of(position, told, NAMES) == cause
 
@@ -188,7 +188,7 @@ def test_cell_shows_worst_state() -> None:
     ]
 
 
-def test_cell_shows_loss_between_polls() -> None:
+def test_quorum_loss_between_polls_is_shown() -> None:
     timeline = Timeline()
     timeline.record_view(view(), NOON)
     timeline.record_view(view(LEFT, QuorumChanged(False), JOINED, QuorumChanged(True)), NOON + 15)

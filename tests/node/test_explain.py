@@ -53,7 +53,7 @@ async def test_reason_lists_missing_votes_and_nodes() -> None:
         assert numbers_and_names(await why(cluster)) == {"1", "5", "3", "node2", "node3", "node4", "node5"}
 
 
-async def test_wait_for_all_reason_and_remedy() -> None:
+async def test_reason_explains_wait_for_all_option() -> None:
     """The votes would suffice, and the suggested cmap command restores quorum."""
     async with simulated_cluster(nodes=3, wait_for_all=True) as cluster:
         cluster.kill(1, 2, 3)
@@ -82,7 +82,7 @@ async def test_reason_names_tie_breaker() -> None:
     [(None, 0, "does not run"), (False, 0, "votes no"), (True, 60, "does not answer")],
     ids=["not registered", "votes no", "silent"],
 )
-async def test_reason_names_quorum_device_state(votes: bool | None, passed: int, state: str) -> None:
+async def test_reason_includes_state_of_quorum_device(votes: bool | None, passed: int, state: str) -> None:
     async with simulated_cluster(nodes=2, device=DeviceConfig(votes=1)) as cluster:
         cluster.partition({1}, {2})
         if votes is not None:
@@ -148,7 +148,7 @@ async def test_stale_expected_votes_cause_no_warning() -> None:
 
 
 @pytest.mark.parametrize(("seconds", "text"), [(2.9, "2 s"), (119.9, "119 s"), (179.0, "2 min")])
-async def test_pending_time_is_lower_bound(seconds: float, text: str) -> None:
+async def test_elapsed_time_is_rounded_down(seconds: float, text: str) -> None:
     """We only know how long we have been watching, so the time must not be rounded up either."""
     async with simulated_cluster(nodes=3) as cluster:
         status = await cluster_status(cluster.address(1))
@@ -156,7 +156,7 @@ async def test_pending_time_is_lower_bound(seconds: float, text: str) -> None:
     assert f"pending for at least {text} " in why_not_quorate(pending)
 
 
-async def test_remark_names_unreachable_peer() -> None:
+async def test_partial_connectivity_is_explained() -> None:
     """Nodes 1 and 2 both reach node 3 but not each other, and node 1 ends up alone."""
     async with simulated_cluster(nodes=3) as cluster:
         cluster.partition({1}, {2, 3})

@@ -108,7 +108,7 @@ async def test_first_query_reports_no_changes(
     assert (status.info.node_expected_votes, changes) == (6, [])
 
 
-async def test_joins_and_leaves_need_no_quorum_service(
+async def test_members_are_tracked_with_votequorum_only(
     cluster3: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Without the quorum service, both lists are derived from the previous members."""
@@ -154,7 +154,7 @@ async def test_cmap_failure_does_not_hide_quorum(daemon: Daemon, monkeypatch: py
     assert (status.quorate, status.members[0].name) == (True, "")
 
 
-async def test_tie_breaker_list_unknown_after_reload(
+async def test_tie_breaker_list_is_unknown_after_reload(
     start_daemon: StartDaemon,
 ) -> None:
     """votequorum keeps the list that it read at startup, while cmap shows the reloaded one."""
@@ -199,7 +199,7 @@ async def test_recovers_from_malformed_cmap_event(
     assert (view.state, view.members[0].name) == (QuorumState.QUORATE, "renamed")
 
 
-async def test_lost_token_is_undecided_until_new_ring(
+async def test_token_loss_suspends_quorum_until_new_ring(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     """corosync updates the token age with a delay, so a new ring is enough to show that the token is back."""
@@ -227,7 +227,7 @@ async def test_new_ring_ignores_stale_token_age(
             assert (await follower.read(0.1)).being_decided == is_too_old
 
 
-async def test_no_provider_query_retried_if_node_leaves(
+async def test_query_without_provider_sees_node_leave(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """A response is discarded if the membership changes before the query completes."""
@@ -245,7 +245,9 @@ async def test_no_provider_query_retried_if_node_leaves(
         assert [member.node_id for member in (await follower.read()).members] == [1]
 
 
-async def test_quorum_service_disconnect_raises(shm_daemon: Daemon, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_error_from_quorum_service_is_propagated(
+    shm_daemon: Daemon, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The follower does not fall back to using only votequorum."""
 
     async def hangs_up(**_: object) -> NoReturn:
@@ -318,7 +320,7 @@ async def test_conflicting_responses_raise_try_again(monkeypatch: pytest.MonkeyP
 
 
 @pytest.mark.usefixtures("no_pauses")
-async def test_unexplained_quorum_raises_try_again(
+async def test_impossible_quorum_raises_try_again(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """This happens after a device withdraws its vote, until corosync updates the quorum state."""
@@ -332,7 +334,7 @@ async def test_unexplained_quorum_raises_try_again(
             assert (await cluster_status(cluster.address(1))).quorate
 
 
-async def test_member_unknown_to_votequorum_has_no_info(
+async def test_member_info_is_none_if_getinfo_fails(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     getinfo_all = Votequorum.getinfo_all

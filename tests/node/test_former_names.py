@@ -4,7 +4,7 @@ from votequorum_ipc import InfoFlags, explain, nodelist, overview
 from votequorum_ipc.testing import simulated_cluster
 
 
-async def test_old_overview_and_explain_names_work():
+async def test_moved_names_are_available_in_old_modules():
     async with simulated_cluster(3) as cluster:
         moment = await overview.read_moment(cluster.address(1), link_seconds=60, server_uids=None)
     assert isinstance(moment, overview.Moment)
@@ -15,7 +15,7 @@ async def test_old_overview_and_explain_names_work():
     assert InfoFlags.TWONODE in explain.CONFIGURED_FLAGS
 
 
-def test_nodelist_reports_rename_once():
+def test_renamed_node_is_reported_once():
     nodes = nodelist.Nodelist({"nodelist.node.0.nodeid": 5, "nodelist.local_node_pos": 0})
     nodes.change("nodelist.node.0.name", "alpha")
     assert list(nodes.renamed()) == [(5, "alpha")]

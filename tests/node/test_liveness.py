@@ -19,11 +19,11 @@ def liveness():
     return liveness
 
 
-def test_result_schedules_next_query(liveness):
+def test_next_query_is_scheduled_after_result(liveness):
     assert (liveness.next_query, liveness.is_querying) == (1, False)
 
 
-def test_deadline_survives_cancel(liveness):
+def test_cancellation_does_not_reset_deadline(liveness):
     assert liveness.on_query(1) == 2.5
     liveness.on_cancel(1.2, is_silent=True)
     assert liveness.next_query == -math.inf
@@ -35,7 +35,7 @@ def test_hang_gets_one_grace_period(liveness):
     assert delays == pytest.approx([GRACE_PERIOD, 0, 0])
 
 
-def test_cancelled_overdue_query_gets_more_time(liveness):
+def test_overdue_query_may_delay_cancellation(liveness):
     """Otherwise, a caller with a timeout of 0 would never get the UNKNOWN view."""
     liveness.on_query(1)
     assert liveness.on_cancel(2.5, is_silent=True) > 0
@@ -67,7 +67,7 @@ def test_handshake_is_retried():
     assert delays == pytest.approx([GRACE_PERIOD, 0, 0.2])
 
 
-def test_pending_decision_is_reported_after_delay(liveness):
+def test_undecided_quorum_is_reported_after_delay(liveness):
     reported = []
     for now in (1, 1.9, 2, 3):
         liveness.on_query(now)
@@ -85,7 +85,7 @@ def test_busy_daemon_times_out(liveness):
     assert [liveness.on_busy(now, 0.1) for now in (1, 2.4, 2.5)] == [False, False, True]
 
 
-def test_long_decision_does_not_use_busy_timeout(liveness):
+def test_busy_timeout_excludes_wait_for_quorum(liveness):
     """The time spent waiting for a decision doesn't count against the first inconsistent response."""
     liveness.on_pending(1)
     assert not liveness.on_busy(30, 0.1)
@@ -95,13 +95,14 @@ def test_long_decision_does_not_use_busy_timeout(liveness):
     ("timed_out", "now", "suspended", "absent"),
     [(True, 2.9, 0, False), (True, 3.1, 0, True), (False, 100, 0, False), (False, 1, 3.1, True)],
 )
-def test_long_hang_or_suspend_counts_as_absence(liveness, timed_out, now, suspended, absent):
+def test_long_hang_or_system_suspend_is_detected(liveness, timed_out, now, suspended, absent):
+    """The node counts as absent if the gap is longer than the token timeout."""
     if timed_out:
         liveness.on_timeout(2.5)
     assert liveness.on_response(now, suspended) == absent
 
 
-def test_result_ages_during_suspend(liveness):
+def test_result_expires_during_system_suspend(liveness):
     assert liveness.is_recent(2, suspended=0)
     assert not liveness.is_recent(3, suspended=0)
     assert not liveness.is_recent(0, suspended=3)

@@ -99,7 +99,7 @@ def clusters(draw: st.DrawFn) -> Running:
 
 @settings(max_examples=10, deadline=None)
 @given(clusters())
-def test_margin_matches_model(running: Running) -> None:
+def test_failure_tolerance_matches_brute_force(running: Running) -> None:
     for local, node in running.cluster.nodes.items():
         found = running.told(local)
         assert found.quorate == node.quorate
@@ -114,7 +114,7 @@ def test_margin_matches_model(running: Running) -> None:
                 assert not any(map(running.goes_on_without, larger))
 
 
-def test_no_margin_without_quorum() -> None:
+def test_inquorate_partition_tolerates_no_failure() -> None:
     assert whole(ClusterConfig.of(3)).without((2, 3)).told(1) == Margin(False)
 
 
@@ -126,19 +126,20 @@ def test_no_margin_without_quorum() -> None:
         (ClusterConfig((NodeConfig(1, votes=3), *(NodeConfig(at) for at in (2, 3, 4, 5)))), False),
     ],
 )
-def test_str_names_fatal_nodes_unless_strict(config: ClusterConfig, strict: bool) -> None:
+def test_summary_lists_critical_nodes(config: ClusterConfig, strict: bool) -> None:
+    """If any set of that size is fatal (`strict`), `str()` doesn't list an example."""
     found = whole(config).told(1)
     assert found.strict == strict
     assert all(str(node) in str(found) for node in found.fatal) != strict
 
 
-def test_margin_covers_device_loss() -> None:
+def test_tolerance_of_device_failure_is_reported() -> None:
     two = whole(ClusterConfig.of(2, device=DeviceConfig(votes=1)))
     assert two.told(1).device is True
     assert two.without((2,)).told(1).device is False
 
 
-def test_node_with_device_vote_is_in_fatal_set() -> None:
+def test_node_holding_device_vote_is_critical() -> None:
     """The node that has the device's vote is part of the fatal set."""
     config = ClusterConfig.of(4, device=DeviceConfig(votes=1))
     running = Running(started(config), frozenset({1})).polled()

@@ -26,7 +26,7 @@ from votequorum_ipc.types import Value, ValueType
     [(TieBreaker.LOWEST, (1,)), (TieBreaker.HIGHEST, (4,)), ((3, 2), (3,))],
     ids=["lowest", "highest", "list"],
 )
-async def test_tie_breaker_node_loss_is_fatal(
+async def test_tie_breaker_is_single_point_of_failure(
     breaker: TieBreaker | tuple[int, ...], alone: tuple[int, ...]
 ) -> None:
     async with simulated_cluster(nodes=4, auto_tie_breaker=breaker) as cluster:
@@ -36,7 +36,7 @@ async def test_tie_breaker_node_loss_is_fatal(
     assert (status.margin.nodes, status.margin.alone) == (0, alone)
 
 
-async def test_margin_shrinks_after_node_loss() -> None:
+async def test_node_loss_reduces_failure_tolerance() -> None:
     async with (
         simulated_cluster(nodes=3) as cluster,
         watch_quorum(cluster.address(), patience=DEADLINE) as watcher,
@@ -49,7 +49,8 @@ async def test_margin_shrinks_after_node_loss() -> None:
     assert (before.margin.nodes, after.margin.nodes) == (1, 0)
 
 
-async def test_invalid_tie_breaker_omits_only_margin() -> None:
+async def test_invalid_tie_breaker_does_not_hide_quorum() -> None:
+    """Only the margin is missing from the status."""
     async with simulated_cluster(nodes=4, auto_tie_breaker=TieBreaker.LOWEST) as cluster:
         async with await Cmap.initialize(address=sibling(cluster.address(), "cmap")) as cmap:
             await cmap.set("runtime.votequorum.atb_type", math.inf, ValueType.DOUBLE)

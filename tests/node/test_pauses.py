@@ -48,11 +48,11 @@ def detector_after(*misses):
         ([miss(age=0, delay=2.5), miss(age=3, delay=60)], True),
     ],
 )
-def test_only_long_recent_pauses_count(misses, suspect):
+def test_short_or_old_pauses_are_ignored(misses, suspect):
     assert detector_after(*misses).is_suspect(0) == suspect
 
 
-def test_repeated_scheduling_miss_counts_once():
+def test_same_pause_is_not_counted_twice():
     """A timestamp in the future, after the clock was set back, must not keep the ring suspect."""
     detector = detector_after(miss(age=-3600, delay=60))
     assert detector.is_suspect(6.9)
@@ -60,13 +60,13 @@ def test_repeated_scheduling_miss_counts_once():
     assert not detector.is_suspect(7)
 
 
-def test_clock_jump_hides_no_pause():
+def test_pause_is_detected_despite_clock_jump():
     detector = detector_after()
     detector.on_misses([miss(age=3600, delay=60)], 1, WALL_TIME, FAILOVER)
     assert detector.is_suspect(1)
 
 
-def test_fresh_token_clears_ring_suspicion():
+def test_ring_is_trusted_again_after_new_token():
     detector = detector_after(miss(age=1, delay=60))
     detector.on_ring(RING, 10, 0)
     detector.on_ring(RING, 11, 0.5)
@@ -74,14 +74,15 @@ def test_fresh_token_clears_ring_suspicion():
     assert not detector.is_suspect(0.6)
 
 
-def test_queued_token_leaves_ring_suspect():
+def test_ring_is_not_trusted_after_stale_token():
+    """Tokens that were queued during the pause don't prove that the ring still exists."""
     detector = detector_after(miss(age=0, delay=60))
     for now, token_count in [(0, 10), (0.01, 12), (0.1, 14), (5, 14)]:
         detector.on_ring(RING, token_count, now)
     assert detector.is_suspect(60)
 
 
-def test_new_ring_is_not_suspect():
+def test_new_ring_is_trusted_after_pause():
     detector = detector_after(miss(age=0, delay=60))
     detector.on_ring(RING, None, 0)
     detector.on_ring(RingId(1, 8), None, 0)
@@ -122,7 +123,7 @@ async def test_new_watcher_not_quorate_after_pause(autojump_clock, cluster, pati
         nursery.cancel_scope.cancel()
 
 
-async def test_query_spanning_pause_is_not_quorate(autojump_clock, cluster):
+async def test_partition_is_seen_after_pause_mid_query(autojump_clock, cluster):
     async def resume_later():
         await trio.sleep(20)
         cluster.advance(20)
@@ -155,7 +156,7 @@ async def test_cluster_status_not_quorate_after_pause(autojump_clock, cluster):
         nursery.cancel_scope.cancel()
 
 
-async def test_status_and_exporter_undecided_on_resume(autojump_clock, cluster):
+async def test_tools_do_not_report_quorum_after_pause(autojump_clock, cluster):
     """`status` and `health` use `read_once`, and the exporter uses an `Observer`."""
     pause(cluster, 20, isolate=True)
     assert (await read_once(cluster.address(1), decided_within=1)).reported.being_decided
@@ -163,7 +164,7 @@ async def test_status_and_exporter_undecided_on_resume(autojump_clock, cluster):
         assert (await observer.read()).status is None
 
 
-async def test_quorum_permit_is_withheld_after_pause(autojump_clock, cluster):
+async def test_service_is_not_allowed_to_run_after_pause(autojump_clock, cluster):
     pause(cluster, 20, isolate=True)
     async with contextlib.aclosing(QuorumPermit(cluster.address(1))) as permit:
         assert (await permit.next_permission()).deadline is None

@@ -69,12 +69,13 @@ def test_values_and_events_convert_to_json(value, expected):
 
 
 @pytest.mark.parametrize("value", [object(), vq.QuorumView, {1, 2}])
-def test_other_objects_are_rejected(value):
+def test_unsupported_type_raises_type_error(value):
     with pytest.raises(TypeError, match="cannot convert a value of type"):
         as_dict(value)
 
 
-def test_results_use_field_names_and_match_cli():
+def test_as_dict_matches_json_output_of_cli():
+    """The keys are the field names of the results."""
     with simulated_cluster_in_thread(3) as cluster:
         address = cluster.address(1)
         with blocking.Votequorum.initialize(address=address) as votequorum:

@@ -70,7 +70,7 @@ async def test_concurrent_calls_share_connection(shm_daemon: Daemon) -> None:
             await services.cfg.call(Cfg.local_get)
 
 
-async def test_single_service_address_has_no_cfg() -> None:
+async def test_cfg_call_rejects_votequorum_address() -> None:
     services = Services("@votequorum-alone")
     with pytest.raises(InvalidParam):
         await services.cfg.call(Cfg.local_get)

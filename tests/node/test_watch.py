@@ -144,9 +144,10 @@ async def test_unknown_during_daemon_restart(
                 assert (changed.changes[0], changed.state) == (ExpectedVotesChanged(6), QUORATE)
 
 
-async def test_queued_changes_precede_connection_loss(
+async def test_daemon_death_loses_no_queued_change(
     start_daemon: StartDaemon,
 ) -> None:
+    """The changes come before `Lost`, in the same view."""
     daemon = start_daemon(Config(nodes=FIVE_VOTES))
     with daemon.namespace():
         async with watch_quorum(patience=DEADLINE) as watcher:
@@ -261,7 +262,7 @@ async def test_isolated_node_not_quorate_after_resume(
             assert views[-1].state is NOT_QUORATE
 
 
-async def test_suspend_invalidates_earlier_decision(
+async def test_quorum_is_rechecked_after_system_suspend(
     autojump_clock: trio.testing.MockClock,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -279,7 +280,7 @@ async def test_suspend_invalidates_earlier_decision(
         assert (await watcher.current()).state is QUORATE
 
 
-async def test_hang_before_connect_is_unknown(
+async def test_state_is_unknown_if_connect_hangs(
     start_daemon: StartDaemon,
 ) -> None:
     daemon = start_daemon(Config())
@@ -292,7 +293,7 @@ async def test_hang_before_connect_is_unknown(
             assert (views[-1].state, changes_of(views)) == (QUORATE, [Connected()])
 
 
-async def test_no_provider_is_unknown_by_default(
+async def test_state_is_unknown_without_quorum_provider(
     start_daemon: StartDaemon,
 ) -> None:
     """Such a daemon reports that it is quorate, which only `require_provider=False` accepts."""
@@ -312,7 +313,7 @@ async def test_no_provider_is_unknown_by_default(
             await Votequorum.initialize()
 
 
-async def test_rename_reported_without_cmap_query(
+async def test_new_node_name_is_seen_without_cmap_query(
     start_daemon: StartDaemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     daemon = start_daemon(Config())
@@ -452,7 +453,9 @@ async def test_no_background_tasks_or_threads(shm_daemon: Daemon) -> None:
         assert running() == before
 
 
-async def test_connection_and_request_counts(shm_daemon: Daemon, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_number_of_connections_and_requests(
+    shm_daemon: Daemon, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """A watcher holds four connections. A query costs one request per member, plus six."""
     before = open_resources()
     async with watch_quorum(patience=DEADLINE) as watcher, await Votequorum.initialize() as other:
@@ -582,7 +585,8 @@ async def test_device_changes_are_reported() -> None:
         assert len(told) == len(devices)
 
 
-async def test_node_votes_reported_only_on_first_join() -> None:
+async def test_votes_of_rejoining_node_are_not_repeated() -> None:
+    """`NodeVotesChanged` is only reported the first time that a node joins."""
     async with simulated_cluster(4) as cluster:
         cluster.kill(4)
         async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
@@ -598,7 +602,7 @@ async def test_node_votes_reported_only_on_first_join() -> None:
     ]
 
 
-async def test_current_does_not_wait_for_change() -> None:
+async def test_current_method_does_not_wait_for_change() -> None:
     async with (
         simulated_cluster(3) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
@@ -610,7 +614,7 @@ async def test_current_does_not_wait_for_change() -> None:
         assert second == await watcher.current()
 
 
-async def test_polling_healthy_daemon_yields_no_view(
+async def test_nothing_is_yielded_without_a_change(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     read, reads = Follower.poll, 0
@@ -742,7 +746,7 @@ async def test_failed_query_is_retried(monkeypatch: pytest.MonkeyPatch, error: C
         assert (view.state, view.changes) == (QUORATE, (Connected(),))
 
 
-async def test_new_error_while_unknown_yields_view(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_change_of_error_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     async def refuse(*_: object) -> NoReturn:
         raise Access("refused")
 
@@ -842,7 +846,7 @@ async def test_concurrent_iteration_raises_busy() -> None:
         assert (await watcher.current()).state is QUORATE
 
 
-async def test_close_wakes_waiter_with_bad_handle() -> None:
+async def test_waiting_task_gets_bad_handle_on_close() -> None:
     caught: list[CsError] = []
 
     async def ask(watcher: QuorumWatcher) -> None:
@@ -884,7 +888,7 @@ async def test_invalid_arguments_raise_on_enter(arguments: dict[str, Any]) -> No
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-async def test_simulated_partitions_and_restarts(transport: Literal["shm", "socket"]) -> None:
+async def test_repeated_partitions_and_restarts_are_seen(transport: Literal["shm", "socket"]) -> None:
     async with (
         simulated_cluster(3, transport=transport) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,

@@ -72,7 +72,7 @@ def test_watcher_reports_change_and_restart(
         assert back.changes == (Connected(),)
 
 
-def test_blocking_query_works_after_timeout(start_daemon: StartDaemon) -> None:
+def test_blocking_query_succeeds_after_timeout(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config())
     with daemon.namespace(), blocking.watch_quorum(patience=DEADLINE) as watcher:
         assert next(watcher).state is QuorumState.QUORATE

@@ -126,7 +126,7 @@ async def test_healthy_daemon_yields_no_new_view(autojump_clock, watcher, interv
     assert await Poller(watcher, 0, interval).next_view(within=10) is None
 
 
-async def test_slow_daemon_is_not_unknown(autojump_clock, cluster, watcher, monkeypatch):
+async def test_slow_daemon_is_not_reported_as_hung(autojump_clock, cluster, watcher, monkeypatch):
     getinfo_all = Votequorum.getinfo_all
 
     async def slow(*args, **options):
@@ -160,7 +160,8 @@ async def test_stale_saved_view_is_not_quorate(autojump_clock, cluster, watcher)
     assert any(isinstance(change, MembershipChanged) for change in view.changes)
 
 
-async def test_current_with_timeout_sees_hang(autojump_clock, cluster, watcher):
+async def test_hang_is_detected_across_cancelled_calls(autojump_clock, cluster, watcher):
+    """Each call to `current` is cancelled before the watcher's own timeout expires."""
     cluster.pause(1)
     views = []
     for _ in range(4):
@@ -170,7 +171,7 @@ async def test_current_with_timeout_sees_hang(autojump_clock, cluster, watcher):
 
 
 @pytest.mark.parametrize("timeout", [0, 0.2, math.inf])
-async def test_hang_found_by_another_task(autojump_clock, cluster, watcher, timeout):
+async def test_hang_seen_by_another_task_is_reported(autojump_clock, cluster, watcher, timeout):
     """The iterator must not need a query of its own, which would have to time out as well."""
 
     async def keep_querying():
@@ -221,7 +222,7 @@ async def test_poller_sees_hang_after_handshake(autojump_clock, cluster, monkeyp
         assert isinstance((await Poller(watcher, 0).next_view(within=10)).error, Timeout)
 
 
-async def test_unannounced_sync_not_reported_as_hang(autojump_clock, watcher, monkeypatch):
+async def test_membership_sync_is_not_reported_as_hang(autojump_clock, watcher, monkeypatch):
     """If some nodes can't reach each other, only votequorum responds, and no notification says why."""
     monkeypatch.setattr(QuorumService, "is_paused_for", lambda self, client: True)
     for _ in range(3):
@@ -258,7 +259,7 @@ async def test_close_during_connect_leaks_nothing(shm_daemon):
 
 
 @all_backends()
-async def test_zero_timeout_on_each_backend(threaded_cluster):
+async def test_every_backend_can_poll_with_zero_timeout(threaded_cluster):
     async with watch_quorum(threaded_cluster.address(1), patience=DEADLINE) as watcher:
         poller = Poller(watcher, 0, interval=0.01)
         assert (await poller.next_view(within=DEADLINE)).quorate
@@ -266,7 +267,7 @@ async def test_zero_timeout_on_each_backend(threaded_cluster):
         assert (await poller.next_view(within=DEADLINE)).quorate is False
 
 
-def test_next_view_with_zero_timeout(threaded_cluster):
+def test_blocking_api_can_poll_with_zero_timeout(threaded_cluster):
     def has_lost_quorum():
         try:
             return watcher.next_view(timeout=0).quorate is False
@@ -286,7 +287,7 @@ def test_status_timeout_message(threaded_cluster):
     assert "handle" not in str(caught.value)
 
 
-def test_current_in_wait_for_reports_changes_once(threaded_cluster):
+def test_changes_are_not_repeated_under_asyncio(threaded_cluster):
     """On Python 3.11, `wait_for` runs the call in a temporary task."""
 
     async def main():
@@ -314,12 +315,12 @@ async def test_mocks_are_awaitable(name):
     assert await method() == "view"
 
 
-def test_plain_with_suggests_async_with():
+def test_sync_with_statement_raises_type_error():
     with pytest.raises(TypeError, match="use `async with`"), watch_quorum():
         pass
 
 
-async def test_quorate_and_reason_match_view_state(autojump_clock, cluster, watcher):
+async def test_view_has_quorate_and_reason_attributes(autojump_clock, cluster, watcher):
     view = await watcher.current()
     assert (view.quorate, view.reason) == (True, None)
     cluster.partition({1}, {2, 3})

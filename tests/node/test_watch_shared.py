@@ -110,7 +110,7 @@ async def test_concurrent_callers_share_query(cluster, monkeypatch):
 
 
 @with_tasks
-async def test_shared_query_survives_cancelled_caller(cluster, monkeypatch):
+async def test_cancellation_affects_only_one_caller(cluster, monkeypatch):
     cancelled, views = [], []
     async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
         queries = HeldQueries(monkeypatch)
@@ -148,7 +148,8 @@ async def test_iterator_gets_each_change_once(cluster):
 
 
 @with_tasks
-async def test_current_does_not_consume_first_view(cluster):
+async def test_query_does_not_consume_first_view(cluster):
+    """The iterator still yields an initial view after another task has called `current`."""
     async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
         async with task_group() as group:
             group.start(watcher.current)
@@ -189,7 +190,9 @@ async def test_iterator_backlog_is_bounded(cluster, monkeypatch):
     assert (list(view.changes), view.dropped) == (changes[-4:], len(changes) - 4)
 
 
-def test_anext_in_wait_for_reports_changes_once(cluster):
+def test_changes_are_not_repeated_under_asyncio(cluster):
+    """Each `anext` call is wrapped in `asyncio.wait_for`."""
+
     async def main():
         async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
             views = [await asyncio.wait_for(anext(watcher), DEADLINE)]
@@ -216,7 +219,8 @@ def test_second_event_loop_raises_busy(cluster):
     asyncio.run(main())
 
 
-def test_threads_see_fresh_state_and_all_changes(start_daemon, no_polling):
+def test_threads_can_share_watcher(start_daemon, no_polling):
+    """Polling threads never see a stale state, and the iterating thread gets every change."""
     daemon = start_daemon(Config(nodes=(Node(1, votes=100),)))
     values = list(range(101, 131))
     written = 100
@@ -259,7 +263,7 @@ def test_threads_see_fresh_state_and_all_changes(start_daemon, no_polling):
         assert views[-1].expected_votes == values[-1]
 
 
-def test_hung_query_allows_timeout_and_close(shm_daemon):
+def test_hung_query_does_not_block_other_threads(shm_daemon):
     """A timeout covers waiting for another thread's query, and `close` wakes that thread."""
     with (
         assert_no_leaks(),

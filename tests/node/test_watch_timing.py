@@ -72,7 +72,7 @@ async def test_reconnect_backoff_resets(
             cluster.up(1)
 
 
-async def test_close_waits_once_for_daemon_exit(
+async def test_connections_are_closed_concurrently(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     """The connections wait concurrently, not one after another."""
@@ -114,7 +114,7 @@ async def test_hang_detected_within_default_timeout(
         assert trio.current_time() - since == pytest.approx(2.5)
 
 
-async def test_quorum_after_hang_awaits_token_timeout(
+async def test_quorum_is_not_trusted_right_after_hang(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """After a hang, quorum counts only once the other nodes would have noticed the absence."""
@@ -137,7 +137,7 @@ async def test_quorum_after_hang_awaits_token_timeout(
         assert trio.current_time() - since >= watcher.failover.token
 
 
-async def test_change_from_cancelled_query_not_delayed(
+async def test_cancelled_query_does_not_delay_change(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with simulated_cluster(3) as cluster, watch_quorum(cluster.address(1)) as watcher:
@@ -153,9 +153,10 @@ async def test_change_from_cancelled_query_not_delayed(
         assert QuorumChanged(False) in view.changes
 
 
-async def test_patience_none_waits_indefinitely(
+async def test_query_timeout_can_be_disabled(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """With `patience=None`, the watcher waits indefinitely."""
     getquorate = Quorum.getquorate
 
     async def slow(quorum: Quorum) -> bool:

@@ -52,7 +52,7 @@ async def test_daemon_outlives_command(run, tmp_path, status):
     os.kill(pid, signal.SIGKILL)
 
 
-async def test_daemon_can_detach_after_exit(run, tmp_path, monkeypatch):
+async def test_child_can_daemonize_after_command_exits(run, tmp_path, monkeypatch):
     monkeypatch.setattr("votequorum_ipc._process.supervisor._DETACH_TIMEOUT", DEADLINE)
     wait_for_parent = "while kill -0 $$ 2>/dev/null; do sleep 0.01; done"
     assert await run(f"({wait_for_parent}; exec setsid sleep 60) & echo $! > pid") == "exit status 0"
@@ -121,7 +121,7 @@ async def test_ignored_signals_not_inherited(run):
         signal.signal(signal.SIGALRM, previous)
 
 
-async def test_run_and_cancel_without_prctl(run, tmp_path, monkeypatch):
+async def test_command_can_be_cancelled_without_prctl(run, tmp_path, monkeypatch):
     def denied(*_):
         raise PermissionError(errno.EPERM, os.strerror(errno.EPERM))
 
@@ -174,7 +174,7 @@ EMPTY_PROC = ["sh", "-c", 'mount -t tmpfs none /proc && exec "$@"', "sh"]
     [([], DAEMON), (EMPTY_PROC, "(sleep 60 & echo $! > pid)")],
     ids=["outer /proc", "no /proc"],
 )
-def test_run_and_cancel_without_procfs(options, script, tmp_path):
+def test_command_can_be_cancelled_without_procfs(options, script, tmp_path):
     """/proc is either missing or belongs to an outer pid namespace."""
     program = CANCEL_A_COMMAND.format(script=script)
     assert run_in_namespaces(options, program, tmp_path) == ["exit status 0", "gone"]

@@ -7,7 +7,7 @@ import pytest
 from votequorum_ipc._process.supervisor import receive_message, send_message
 
 
-def test_result_readable_after_peer_exit():
+def test_result_is_readable_after_supervisor_exits():
     """The supervisor exits with an unread message, which must not hide its result."""
     parent, supervisor = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     with parent:

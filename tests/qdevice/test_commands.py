@@ -58,7 +58,7 @@ def text_of(path: Path) -> str:
         ("test -n $HOME", True, True, "exit status 0"),
     ],
 )
-async def test_command_outcome(text: str, shell: bool, succeeded: bool, detail: str) -> None:
+async def test_command_exit_status_is_reported(text: str, shell: bool, succeeded: bool, detail: str) -> None:
     outcome = await Command(text, timeout=30, shell=shell).run(view())
     assert (outcome.command, outcome.succeeded, outcome.detail) == (text, succeeded, detail)
 
@@ -155,7 +155,7 @@ async def test_command_is_rerun_after_blocked_loop(
 
 
 @pytest.mark.parametrize(("elapsed", "in_time"), [(4_500, True), (5_500, False)])
-async def test_timeout_capped_by_vote_deadline(
+async def test_command_is_killed_before_vote_deadline(
     mock_clock: trio.testing.MockClock, tmp_path: Path, elapsed: float, in_time: bool
 ) -> None:
     """A command gets half of the remaining time."""
@@ -217,7 +217,7 @@ async def test_transient_wait_error_is_retried(
     assert (await Command("sleep 0.01", timeout=30).run(view())).succeeded
 
 
-async def test_fork_error_fails_command(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_fork_error_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     def full() -> int:
         raise BlockingIOError(errno.EAGAIN, os.strerror(errno.EAGAIN))
 
@@ -226,7 +226,7 @@ async def test_fork_error_fails_command(monkeypatch: pytest.MonkeyPatch) -> None
     assert outcome.detail == "cannot be started: Resource temporarily unavailable"
 
 
-async def test_killed_supervisor_fails_command() -> None:
+async def test_command_fails_if_supervisor_is_killed() -> None:
     outcome = await Command("kill -KILL $PPID; exec sleep 1000", timeout=1000, shell=True).run(view(4000))
     assert (outcome.succeeded, outcome.detail) == (False, "the supervisor was killed")
 

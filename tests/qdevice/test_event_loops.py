@@ -65,7 +65,7 @@ async def test_cancelled_device_kills_its_command(pair, tmp_path):
 
 
 @in_each_loop
-async def test_ring_change_restarts_callback(pair):
+async def test_callback_is_restarted_on_new_ring(pair):
     started, cancelled = [], []
 
     async def vote(view):
@@ -90,7 +90,7 @@ async def test_ring_change_restarts_callback(pair):
 
 
 @in_each_loop
-async def test_manual_vote_loop(pair, tmp_path):
+async def test_device_can_be_driven_manually(pair, tmp_path):
     lease = Lease(tmp_path)
     async with QuorumDevice("device", address=pair.address()) as device:
         view = await device.next_view()
@@ -131,6 +131,6 @@ def test_blocked_loop_discards_vote(pair, monkeypatch):
     assert (ballot.vote, ballot.reason) == (None, "the decision took too long")
 
 
-def test_asyncio_run_raises_access_error():
+def test_missing_device_config_raises_in_asyncio():
     with simulated_cluster_in_thread(2, two_node=True) as cluster, pytest.raises(Access):
         asyncio.run(run_qdevice("device", yes, address=cluster.address()))

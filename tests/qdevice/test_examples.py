@@ -146,7 +146,7 @@ async def test_http_vote_requires_200(witness: Service) -> None:
         assert not await decision(view(2))
 
 
-async def test_http_unreachable_or_invalid_url() -> None:
+async def test_unreachable_or_invalid_url_raises() -> None:
     with socket.socket() as reserved:  # Bind without listening, to reserve the port.
         reserved.bind(("127.0.0.1", 0))
         port = reserved.getsockname()[1]
@@ -156,7 +156,7 @@ async def test_http_unreachable_or_invalid_url() -> None:
         Endpoint("file:///etc/passwd")
 
 
-async def test_only_lease_holders_partition_gets_vote(leases: LeaseFactory) -> None:
+async def test_only_partition_with_lease_gets_vote(leases: LeaseFactory) -> None:
     first, second, third = (leases() for _ in range(3))
     assert await first(view(1, 1, 2))
     assert await second(view(2, 1, 2))
@@ -167,7 +167,7 @@ async def test_only_lease_holders_partition_gets_vote(leases: LeaseFactory) -> N
     assert await first(view(1))
 
 
-async def test_lease_taken_from_silent_holder(leases: LeaseFactory, lease_time) -> None:
+async def test_unrenewed_lease_is_taken_over(leases: LeaseFactory, lease_time) -> None:
     async def take_over(lease: Lease, node: int) -> None:
         assert not await lease(view(node))
         lease_time(10.5)  # The holder has been silent for too long.
@@ -240,7 +240,7 @@ async def test_invalid_record_raises(tmp_path: Path, text: str) -> None:
         await Lease(tmp_path)(view(1))
 
 
-async def test_dangling_record_raises(tmp_path: Path) -> None:
+async def test_dangling_lease_symlink_raises(tmp_path: Path) -> None:
     """A record that is listed but cannot be opened must not be retried forever."""
     (tmp_path / "lease.7").symlink_to(tmp_path / "gone")
     with trio.fail_after(DEADLINE), pytest.raises(FileNotFoundError):
@@ -308,7 +308,7 @@ async def next_votes(ballots: dict[int, list[Ballot]], after: set[RingId | None]
     ],
     indirect=["decisions"],
 )
-async def test_which_nodes_stay_quorate_after_split(decisions: VoteFactory, survivors: list[int]) -> None:
+async def test_only_lease_examples_prevent_split_brain(decisions: VoteFactory, survivors: list[int]) -> None:
     """Only the lease examples prevent split brain."""
     async with (
         simulated_cluster(nodes=2, device=DeviceConfig(votes=1)) as cluster,

@@ -191,7 +191,7 @@ async def test_lease_prevents_split_brain(
     assert len(store.holders()) > 1
 
 
-async def test_always_yes_causes_split_brain(
+async def test_unconditional_vote_causes_split_brain(
     mock_clock: trio.testing.MockClock,
 ) -> None:
     async with walk(2, 1, Store(), lambda _: yes) as whole:

@@ -20,7 +20,7 @@ from votequorum_ipc.qdevice.record import open_recorder, read_record, runtime_di
 BALLOT = Ballot(True, "because", RingId(1, 2**63), time=12.5)
 
 
-def test_ballot_readable_while_running(tmp_path: Path) -> None:
+def test_last_vote_is_readable_while_device_runs(tmp_path: Path) -> None:
     with open_recorder(tmp_path / "new", "device", None) as record_ballot:
         assert read_record(tmp_path / "new", "device", None) is None
         record_ballot(Ballot(False, "not yet"))
@@ -102,7 +102,7 @@ def test_name_cannot_escape_directory(tmp_path: Path, name: str) -> None:
         assert {path.parent for path in tmp_path.rglob("*")} == {tmp_path}
 
 
-def test_removed_directory_is_tolerated(tmp_path: Path) -> None:
+def test_write_to_removed_directory_does_not_raise(tmp_path: Path) -> None:
     with open_recorder(tmp_path / "lost", "device", None) as record_ballot:
         for path in (tmp_path / "lost").iterdir():
             path.unlink()
@@ -162,7 +162,7 @@ def test_runtime_directory_lookup(monkeypatch: pytest.MonkeyPatch) -> None:
     assert runtime_directory() == Path("/run/a")
 
 
-def test_locking_without_ofd_constants(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_fcntl_ofd_constants_are_not_required(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("F_OFD_GETLK", "F_OFD_SETLK"):
         monkeypatch.delattr(f"fcntl.{name}", raising=False)
     with open_recorder(tmp_path, "device", None) as record_ballot:

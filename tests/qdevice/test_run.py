@@ -124,7 +124,7 @@ async def running(nursery: trio.Nursery) -> DeviceRunner:
 # --- callback results ---
 
 
-async def test_callback_view_describes_cluster(
+async def test_callback_receives_cluster_state(
     autojump_clock, pair: SimulatedCluster, running: DeviceRunner
 ) -> None:
     views: list[View] = []
@@ -164,7 +164,7 @@ async def test_new_ring_runs_callback_immediately(autojump_clock) -> None:
         nursery.cancel_scope.cancel()
 
 
-async def test_callback_result_casts_or_withdraws_vote(
+async def test_vote_follows_callback_result(
     autojump_clock, pair: SimulatedCluster, running: DeviceRunner
 ) -> None:
     answers = [True]
@@ -259,7 +259,7 @@ async def test_hung_callback_lets_vote_expire(
     assert await flags(short_timeout_pair) & (REGISTERED | ALIVE | CAST) == REGISTERED
 
 
-async def test_next_view_returns_after_interval(
+async def test_next_view_method_waits_for_interval(
     autojump_clock: trio.testing.MockClock, pair: SimulatedCluster
 ) -> None:
     async with QuorumDevice("device", address=pair.address(1)) as device:
@@ -302,7 +302,7 @@ async def test_blocked_loop_discards_vote(mock_clock: trio.testing.MockClock, pa
 # --- membership changes ---
 
 
-async def test_ring_change_restarts_callback(
+async def test_callback_is_restarted_on_new_ring(
     autojump_clock, pair: SimulatedCluster, running: DeviceRunner
 ) -> None:
     views: list[View] = []
@@ -352,7 +352,7 @@ async def test_vote_for_old_ring_is_discarded(
     assert CAST not in await flags(pair)
 
 
-async def test_cast_defaults_to_last_known_ring(autojump_clock, pair: SimulatedCluster) -> None:
+async def test_vote_uses_last_known_ring_by_default(autojump_clock, pair: SimulatedCluster) -> None:
     async with QuorumDevice("device", address=pair.address(1)) as device:
         await device.cast(True)
         assert CAST in await flags(pair)
@@ -392,7 +392,7 @@ async def test_cancel_unregisters_device(autojump_clock, pair: SimulatedCluster)
     assert await flags(pair) & (REGISTERED | CAST) == NONE
 
 
-async def test_cancel_at_each_checkpoint(autojump_clock, pair: SimulatedCluster) -> None:
+async def test_cancelling_at_any_point_unregisters(autojump_clock, pair: SimulatedCluster) -> None:
     """No registration may be left behind.
 
     Cancel at the first checkpoint, then the second, and so on, until the device gets as far as voting.
@@ -527,7 +527,9 @@ async def test_voting_resumes_after_reload(autojump_clock, excluding, pair, runn
     await running.until(True)
 
 
-async def test_rename_while_running(autojump_clock, pair: SimulatedCluster, running: DeviceRunner) -> None:
+async def test_running_device_can_be_renamed(
+    autojump_clock, pair: SimulatedCluster, running: DeviceRunner
+) -> None:
     await running.start(pair, yes)
     await running.device.rename("another")
     count = len(running.ballots)
@@ -570,7 +572,7 @@ async def test_registration_retried_when_busy(
         assert await flags(pair) & (REGISTERED | MASTER_WINS) == REGISTERED | MASTER_WINS
 
 
-async def test_unconfirmed_rename_times_out(
+async def test_rename_raises_timeout_if_not_confirmed(
     autojump_clock, short_timeout_pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def unheard(*_: Any) -> None:
@@ -624,7 +626,7 @@ async def test_startup_errors(autojump_clock, pair: SimulatedCluster) -> None:
 
 
 @pytest.mark.parametrize("node", [1, 2])
-async def test_name_conflict_says_to_stop_other_device(
+async def test_name_conflict_error_explains_the_fix(
     autojump_clock, pair: SimulatedCluster, node: int
 ) -> None:
     """Taking the name of corosync-qdevice, even on another node, would bypass qnetd."""
@@ -662,7 +664,7 @@ async def test_untrusted_server_uid_is_refused(autojump_clock, pair: SimulatedCl
         assert device.name == "device"
 
 
-async def test_unconfigured_device_error_has_hint(autojump_clock) -> None:
+async def test_missing_device_config_is_named_in_error(autojump_clock) -> None:
     async with simulated_cluster(nodes=2) as cluster:
         error = await _raised(lambda: run_qdevice("device", yes, address=cluster.address(1)))
         assert isinstance(error, Access)
@@ -670,7 +672,7 @@ async def test_unconfigured_device_error_has_hint(autojump_clock) -> None:
         assert REGISTERED not in await flags(cluster)
 
 
-async def test_failing_report_hook_unregisters_device(autojump_clock, pair: SimulatedCluster) -> None:
+async def test_device_unregisters_if_report_hook_raises(autojump_clock, pair: SimulatedCluster) -> None:
     def report(_: Ballot) -> None:
         raise RuntimeError("full")
 
@@ -712,7 +714,7 @@ async def test_transient_cmap_error_is_retried(
     assert attempts.number == 3
 
 
-async def test_config_is_checked_after_cmap_try_again(
+async def test_config_is_checked_even_if_cmap_was_busy(
     autojump_clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A device without a quorum.device section must exit even if the first cmap read fails."""

@@ -25,7 +25,7 @@ def schedule(timeout: float = 10.0, sync_timeout: float = 30.0) -> Schedule:
     return made
 
 
-def test_first_round_is_due_immediately() -> None:
+def test_first_vote_is_due_immediately() -> None:
     made = schedule()
     assert made.due(2.0) < 100.0
     voting_round = made.start_round(100.0)
@@ -33,14 +33,14 @@ def test_first_round_is_due_immediately() -> None:
     assert voting_round.deadline == pytest.approx(109.0)
 
 
-def test_device_dead_at_timeout() -> None:
+def test_device_is_dead_after_timeout() -> None:
     made = schedule(timeout=10.0)
     made.on_poll(101.0)
     assert made.is_alive(110.99)
     assert not made.is_alive(111.0)
 
 
-def test_interval_is_measured_from_round_start() -> None:
+def test_interval_includes_time_spent_voting() -> None:
     made = schedule()
     made.start_round(100.0)
     made.on_poll(101.0)
@@ -71,7 +71,7 @@ def test_ring_change_uses_sync_timeout() -> None:
     assert made.members == (1,)
 
 
-def test_dead_device_gets_no_sync_timeout() -> None:
+def test_sync_timeout_is_not_used_for_dead_device() -> None:
     """corosync does not wait for a dead device during synchronization."""
     made = schedule()
     made.start_round(100.0)
@@ -80,7 +80,7 @@ def test_dead_device_gets_no_sync_timeout() -> None:
     assert made.start_round(110.6).deadline == pytest.approx(119.6)
 
 
-def test_vote_lifetime_equals_worst_case() -> None:
+def test_maximum_vote_lifetime_is_accurate() -> None:
     made = schedule(timeout=10.0, sync_timeout=30.0)
     # The worst case for a condition that was last true at t=100: the device polls as late as it can, and the
     # membership changes just before the vote would have expired.
@@ -100,7 +100,7 @@ def test_duplicate_ring_is_ignored() -> None:
     assert made.start_round(102.0).deadline == pytest.approx(109.5)
 
 
-def test_ring_change_invalidates_round() -> None:
+def test_new_ring_invalidates_pending_vote() -> None:
     made = schedule()
     voting_round = made.start_round(100.0)
     assert made.is_current(voting_round)
@@ -116,7 +116,7 @@ durations = st.floats(0.01, 20.0)
     interval=durations,
     steps=st.lists(st.tuples(st.sampled_from(["poll", "late", "ring"]), durations), max_size=30),
 )
-def test_deadline_within_corosync_timer(
+def test_deadline_does_not_exceed_corosync_timer(
     timeouts: Timeouts, interval: float, steps: list[tuple[str, float]]
 ) -> None:
     """votequorum restarts its timer on each poll, and on a membership change unless it has expired."""
@@ -168,7 +168,7 @@ def test_default_timeouts_match_c_header(constant: str, seconds: float) -> None:
 
 
 @pytest.mark.parametrize("function", [run_qdevice, QuorumDevice.next_view])
-def test_default_interval_fits_timeout(
+def test_default_interval_allows_one_missed_poll(
     function: Any,
 ) -> None:
     """The device must keep its vote even if a membership change makes it miss one poll."""

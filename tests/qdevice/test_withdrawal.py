@@ -105,9 +105,10 @@ def reload(cluster: Cluster, config: Config) -> None:
     cluster[1].run(["corosync-cfgtool", "-R"], check=True)
 
 
-async def test_vote_left_in_frozen_daemon_is_reported(
+async def test_frozen_daemon_is_reported_on_exit(
     start_cluster: StartCluster,
 ) -> None:
+    """The device cannot withdraw its vote, so `left_behind` says that corosync still counts it."""
     pair = start_cluster(Config(nodes=(Node(1), Node(2)), device=Device(model="votequorum-ipc", votes=1)))
     with pair[1].namespace():
         device = await QuorumDevice("device").__aenter__()
@@ -119,7 +120,7 @@ async def test_vote_left_in_frozen_daemon_is_reported(
     assert "no response" in left
 
 
-async def test_cancel_during_register_unregisters(
+async def test_cancelled_registration_is_undone(
     start_cluster: StartCluster,
 ) -> None:
     """The registration stays pending while the token is lost, and completes in the next ring."""
@@ -159,7 +160,7 @@ async def test_cancel_during_register_unregisters(
     [raising(Access()), raising(MessageError("garbled", field="x")), raising(TryAgain()), hanging],
     ids=["refused", "garbled", "busy", "hangs"],
 )
-async def test_withdraws_despite_master_wins_error(
+async def test_vote_is_withdrawn_after_master_wins_error(
     autojump_clock: trio.testing.MockClock,
     pair: SimulatedCluster,
     monkeypatch: pytest.MonkeyPatch,
@@ -223,7 +224,7 @@ async def test_dead_daemon_needs_no_withdrawal(
     assert (device.left_behind, caplog.messages) == ((), [])
 
 
-async def test_reregistering_clears_left_behind(
+async def test_reregistering_clears_cleanup_errors(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     device = QuorumDevice("device", address=pair.address(1))
@@ -236,7 +237,7 @@ async def test_reregistering_clears_left_behind(
         assert device.left_behind == ()
 
 
-async def test_name_conflict_leaves_nothing_behind(autojump_clock, pair: SimulatedCluster) -> None:
+async def test_name_conflict_causes_no_cleanup_errors(autojump_clock, pair: SimulatedCluster) -> None:
     async with await pair.connect(1) as other:
         await other.qdevice_register("other")
         device = QuorumDevice("device", address=pair.address(1))
@@ -260,7 +261,7 @@ async def devices_disallowed(
         yield pair
 
 
-async def test_refusal_removes_earlier_registration(
+async def test_access_error_removes_old_registration(
     autojump_clock, devices_disallowed: SimulatedCluster
 ) -> None:
     """A reload has disallowed devices, but the earlier registration still exists."""
@@ -273,7 +274,7 @@ async def test_refusal_removes_earlier_registration(
     assert ["master_wins remains enabled" in sentence for sentence in device.left_behind] == [True] * refused
 
 
-async def test_refusal_reports_remaining_vote(
+async def test_leftover_vote_is_reported_on_access_error(
     autojump_clock, devices_disallowed: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Votequorum, "qdevice_unregister", hanging)
@@ -285,7 +286,7 @@ async def test_refusal_reports_remaining_vote(
 
 
 @pytest.mark.parametrize(("name", "stays"), [("another", False), ("device", True)])
-async def test_refusal_can_keep_earlier_registration(
+async def test_access_error_can_leave_device_registered(
     autojump_clock, devices_disallowed: SimulatedCluster, name: str, stays: bool
 ) -> None:
     """A registration is kept if it has another name, or if `leave_registered` is set."""
@@ -307,7 +308,7 @@ async def device_with_leftovers(cluster: SimulatedCluster, monkeypatch: pytest.M
     return device
 
 
-async def test_failed_reregister_keeps_left_behind(
+async def test_failed_reconnect_keeps_cleanup_errors(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     device = await device_with_leftovers(pair, monkeypatch)
@@ -318,7 +319,7 @@ async def test_failed_reregister_keeps_left_behind(
     assert device.left_behind == before
 
 
-async def test_daemon_exit_clears_left_behind(
+async def test_daemon_exit_clears_cleanup_errors(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     device = await device_with_leftovers(pair, monkeypatch)
@@ -328,7 +329,7 @@ async def test_daemon_exit_clears_left_behind(
     assert device.left_behind == ()
 
 
-async def test_external_unregister_clears_left_behind(
+async def test_external_unregister_clears_cleanup_errors(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     device = await device_with_leftovers(pair, monkeypatch)

@@ -84,7 +84,7 @@ def test_read_frees_space_in_full_ring(
     assert not writer.write(message)
 
 
-def test_batch_put_stops_when_full(
+def test_batch_is_written_until_ring_is_full(
     ends: tuple[Ring, Ring],
 ) -> None:
     """The messages become visible only after `publish`, and are read one at a time."""
@@ -102,7 +102,7 @@ def test_ring_size_matches_libqb() -> None:
     assert ring_words(1 << 20) * 4 == (1 << 20) + 4096
 
 
-def test_ref_count_tracks_both_ends(stem: str) -> None:
+def test_refcount_includes_reader_and_writer(stem: str) -> None:
     writer = Ring.create(stem, MESSAGE_SIZE)
     assert writer.ref_count == 1
     reader = Ring.open(stem, MESSAGE_SIZE)
@@ -153,7 +153,7 @@ def test_oversized_chunk_raises(ends: tuple[Ring, Ring], stem: str, size: int) -
         reader.read()
 
 
-def test_semaphore_post_on_empty_ring_raises(
+def test_positive_semaphore_with_empty_ring_raises(
     ends: tuple[Ring, Ring],
 ) -> None:
     """The reader must not return an earlier message again."""
@@ -279,7 +279,7 @@ def test_path_outside_shm_is_rejected(path: str) -> None:
         Ring.open(path, MESSAGE_SIZE)
 
 
-def test_data_path_must_share_directory(stem: str) -> None:
+def test_data_path_in_other_directory_is_rejected(stem: str) -> None:
     """The file would belong to another connection. We would write requests to it, and later remove it."""
     ring = Ring.create(stem, MESSAGE_SIZE)
     with tempfile.TemporaryDirectory(prefix="qb-test-", dir="/dev/shm") as elsewhere:

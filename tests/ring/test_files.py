@@ -65,7 +65,7 @@ sys.stdin.read()
 """
 
 
-def test_file_lease_does_not_block_open(directory: Path) -> None:
+def test_opening_leased_file_does_not_block(directory: Path) -> None:
     """Without O_NONBLOCK, open() would block for /proc/sys/fs/lease-break-time (45 seconds)."""
     path = directory / "file"
     path.write_bytes(bytes(4096))
@@ -159,7 +159,7 @@ trio.run(main)
 """
 
 
-def test_works_without_procfs(real_corosync: None) -> None:
+def test_client_connects_without_procfs(real_corosync: None) -> None:
     hide = 'mount -t tmpfs tmpfs /proc && exec "$@"'
     argv = ["unshare", "--mount", "sh", "-c", hide, "sh", sys.executable, "-c", WITHOUT_PROC]
     done = subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False, env=ENVIRONMENT)

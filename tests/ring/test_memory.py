@@ -58,7 +58,7 @@ async def test_truncated_file_raises_message_error(
     daemon.kill()
 
 
-async def test_unlinked_file_is_harmless(victim: tuple[Daemon, Votequorum, Path]) -> None:
+async def test_client_continues_after_file_is_unlinked(victim: tuple[Daemon, Votequorum, Path]) -> None:
     _, handle, path = victim
     path.unlink()
     await handle.trackstart()

@@ -70,7 +70,7 @@ def test_semaphore_tolerates_corrupt_fields(path: str, noise: int) -> None:
     assert done.stdout + done.stderr == "5 0 4\n"
 
 
-def test_only_value_word_is_written(memory: GuardedMemory, path: str) -> None:
+def test_only_semaphore_value_is_modified(memory: GuardedMemory, path: str) -> None:
     """glibc's functions also write the number of waiters. The futex operation doesn't touch that word."""
     noise = os.urandom(SIZE)
     memory.content[0:SIZE] = noise
@@ -97,7 +97,7 @@ def _sleeps_on_a_futex(pid: int) -> bool:
     return Path(f"/proc/{pid}/syscall").read_text().split()[0] == str(futex_number())
 
 
-def test_post_wakes_uncounted_libc_waiter(memory: GuardedMemory, path: str) -> None:
+def test_libc_waiter_is_woken_despite_zero_count(memory: GuardedMemory, path: str) -> None:
     """A C library wouldn't wake a waiter that it can't see. For example, musl can't see glibc's waiters."""
     with subprocess.Popen([sys.executable, "-c", WAIT, path], stdout=subprocess.PIPE, text=True) as waiter:
         try:
@@ -111,7 +111,7 @@ def test_post_wakes_uncounted_libc_waiter(memory: GuardedMemory, path: str) -> N
             waiter.kill()
 
 
-def test_decrement_below_zero_spares_other_words(memory: GuardedMemory) -> None:
+def test_underflow_does_not_change_adjacent_memory(memory: GuardedMemory) -> None:
     """A decrement must not change the neighboring words.
 
     `sent` always comes first, so on big-endian machines, the two words don't form a semaphore.

@@ -46,7 +46,9 @@ def test_subreaper_is_required(monkeypatch: pytest.MonkeyPatch) -> None:
         SupervisedCommand(Job(["true"], {}, 1))
 
 
-def test_foreign_procfs_is_refused(log_messages: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_procfs_of_other_namespace_is_rejected(
+    log_messages: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
     """If /proc belongs to another pid namespace, it lists this process under a different pid."""
     monkeypatch.setattr(os, "getpid", lambda: 1)
     with pytest.raises(OSError, match="mount /proc for this namespace"):

@@ -56,7 +56,7 @@ async def test_lease_renewed_until_release(
         await permit.release(final=True)
 
 
-async def test_lease_expiring_before_use_is_reacquired(
+async def test_lease_is_reacquired_if_it_expires_unused(
     shm_daemon: Daemon, instant_lock: None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The first lease expires before the permit has reported it."""
@@ -98,7 +98,7 @@ async def test_frozen_corosync_does_not_block(
             await permit.release(final=False)
 
 
-async def test_refused_connect_backs_off(
+async def test_refused_connection_causes_backoff(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """This happens if a uidgid entry is removed. corosync logs every refusal, so we must back off."""
@@ -134,7 +134,8 @@ async def test_old_corosync_is_an_error(monkeypatch: pytest.MonkeyPatch, error: 
             await permit.next_permission()
 
 
-async def test_crash_is_not_reported_as_slow(virtual_time: trio.testing.MockClock) -> None:
+async def test_corosync_crash_is_reported_as_cause(virtual_time: trio.testing.MockClock) -> None:
+    """The reason must say that nothing is listening, not that corosync is slow."""
     async with (
         simulated_cluster(nodes=1) as cluster,
         aclosing(LockPermit("crash", stop_within=1, address=cluster.address(1))) as permit,
@@ -151,7 +152,7 @@ async def test_crash_is_not_reported_as_slow(virtual_time: trio.testing.MockCloc
         assert permission.reason.startswith("the lease expired: nothing is listening")
 
 
-async def test_resumed_isolated_node_gets_no_lock(virtual_time: trio.testing.MockClock) -> None:
+async def test_node_with_stale_quorum_gets_no_lock(virtual_time: trio.testing.MockClock) -> None:
     """A resumed corosync may report quorum in a ring that the others have left, but no claim is confirmed."""
     async with (
         simulated_cluster(nodes=3, detection_delay=True) as cluster,
@@ -206,7 +207,7 @@ async def test_held_lock_needs_no_new_connection(
         assert not permit._group.current.config_changed
 
 
-async def test_stale_member_does_not_block_lock(shm_daemon: Daemon, instant_lock: None) -> None:
+async def test_lock_is_acquired_despite_dead_member(shm_daemon: Daemon, instant_lock: None) -> None:
     """corosync may keep listing a member that is gone. It sends no messages, so it delays no one."""
     async with await Cpg.initialize() as ghost, aclosing(LockPermit("house", stop_within=0.1)) as permit:
         ghost._pid = 1  # Pretend to be another process.
@@ -259,7 +260,9 @@ JSON = st.recursive(
 
 @few
 @given(MESSAGES, st.dictionaries(st.sampled_from(["says", "id", "ring", "sent", "terms"]), JSON), st.binary())
-def test_decode_tolerates_invalid_messages(message: Message, changed: dict[str, object], raw: bytes) -> None:
+def test_decoding_invalid_message_does_not_raise(
+    message: Message, changed: dict[str, object], raw: bytes
+) -> None:
     for text in (raw, json.dumps(json.loads(encode(message)) | changed).encode()):
         heard = decode(text)
         assert heard is None or heard.terms.quiet_period < math.inf
@@ -314,7 +317,7 @@ def test_safe_configuration_is_accepted() -> None:
         (_info(device=2), "quorum requires only 2 of 5 votes"),
     ],
 )
-def test_unsafe_configuration_has_advice(info: NodeInfo | None, advice: str) -> None:
+def test_unsafe_configuration_is_explained(info: NodeInfo | None, advice: str) -> None:
     assert advice in unsafe_reason(info, NODELIST)
 
 

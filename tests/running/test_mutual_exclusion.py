@@ -51,7 +51,7 @@ def test_injected_defect_is_detected(rule: str) -> None:
 
 @pytest.mark.parametrize("stops_immediately", [False, True])
 @pytest.mark.parametrize("nodes", [2, 3])
-def test_one_holder_after_failed_fencing(nodes: int, stops_immediately: bool) -> None:
+def test_one_holder_remains_after_split_brain(nodes: int, stops_immediately: bool) -> None:
     """With `--fenced`, both partitions run the command if fencing fails. One stops when they merge."""
     with quorum_ignored():
         for seed in range(FIRST_SEED, FIRST_SEED + 5):
@@ -72,7 +72,7 @@ def test_one_holder_after_failed_fencing(nodes: int, stops_immediately: bool) ->
             assert world.works[0] in works
 
 
-def test_merge_keeps_one_of_two_holders() -> None:
+def test_one_holder_remains_when_partitions_merge() -> None:
     """This must hold even if the other holder's command stops immediately."""
     first, second, waiting = members = [Contender(name, Terms(5, 1), 0) for name in ("a", "b", "c")]
     _run_in_ring([first], RingId(1, 1), 0)
@@ -102,7 +102,7 @@ def _run_in_ring(members: list[Contender], ring: RingId, now: float) -> None:
             member.tick(now)
 
 
-def test_takeover_time_recovers_after_reload() -> None:
+def test_old_long_lease_does_not_delay_takeover() -> None:
     """A long lease must not delay takeovers after the short timeouts have been restored."""
     world = World(FIRST_SEED, 3)
     lease = world.terms.lease

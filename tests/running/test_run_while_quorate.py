@@ -61,7 +61,7 @@ async def test_restart_waits_for_cleanup(
 
 
 @in_each_loop
-async def test_work_exception_propagates(cluster: SimulatedClusterProxy) -> None:
+async def test_exception_from_task_is_propagated(cluster: SimulatedClusterProxy) -> None:
     async def work() -> None:
         raise LookupError("mine")
 
@@ -87,7 +87,7 @@ async def test_cancel_stops_work(cluster: SimulatedClusterProxy) -> None:
 
 
 @in_each_loop
-async def test_lock_serializes_nodes(
+async def test_only_one_node_runs_at_a_time_with_lock(
     cluster: SimulatedClusterProxy, lock_clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     running, seen = False, []
@@ -118,7 +118,7 @@ async def test_lock_serializes_nodes(
     assert sorted(seen) == [1, 2]
 
 
-def test_restart_after_swallowed_cancel(cluster: SimulatedClusterProxy) -> None:
+def test_task_restarts_after_catching_cancellation(cluster: SimulatedClusterProxy) -> None:
     """Many asyncio programs catch `CancelledError` without re-raising it."""
     starts = 0
 
@@ -213,7 +213,7 @@ def test_watchdog_kills_blocked_loop(
         ({"lock": 5}, "lock must be a str"),
     ],
 )
-async def test_invalid_argument_is_named(options: dict[str, Any], complaint: str) -> None:
+async def test_invalid_argument_is_rejected(options: dict[str, Any], complaint: str) -> None:
     with pytest.raises(InvalidParam, match=complaint):
         await run_while_quorate(sleep, 0, **options)
 

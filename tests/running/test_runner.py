@@ -78,28 +78,28 @@ def near_deadline(monkeypatch: pytest.MonkeyPatch) -> float:
 
 
 @in_each_loop
-async def test_permit_is_released_after_each_run() -> None:
+async def test_lock_is_released_after_each_run() -> None:
     permit = ScriptedPermit(NO, YES, YES, NO)
     assert await permit.run(None, "done") == "done"
     assert permit.heard == ["starts", "ended", "starts", "ended for good", "closed"]
 
 
 @in_each_loop
-async def test_expired_permission_stops_work(near_deadline: float) -> None:
+async def test_task_is_stopped_at_deadline(near_deadline: float) -> None:
     permit = ScriptedPermit(Permission(near_deadline, "for a moment"))
     assert await permit.run(None, "done") == "done"
     assert [each for each in permit.heard if each != "starts"] == ["ended", "ended for good", "closed"]
 
 
 @in_each_loop
-async def test_expired_permission_does_not_start_work() -> None:
+async def test_task_is_not_started_after_deadline() -> None:
     permit = ScriptedPermit(Permission(boottime(), "late"))
     await permit.run("done")
     assert permit.heard == ["ended", "starts", "ended for good", "closed"]
 
 
 @in_each_loop
-async def test_interrupted_work_restarts() -> None:
+async def test_interrupted_task_is_restarted() -> None:
     permit = ScriptedPermit(YES)
     await permit.run(Interrupted(), "done")
     assert permit.heard == ["starts", "ended", "starts", "ended for good", "closed"]
@@ -140,7 +140,7 @@ async def test_stop_message_shows_latest_cause(near_deadline: float) -> None:
 
 
 @in_each_loop
-async def test_no_release_if_stop_fails() -> None:
+async def test_lock_is_kept_if_task_cannot_be_stopped() -> None:
     """The work may still be running."""
     permit = ScriptedPermit(YES)
     with pytest.raises(StopFailed):
@@ -148,7 +148,7 @@ async def test_no_release_if_stop_fails() -> None:
     assert permit.heard == ["starts", "closed"]
 
 
-async def test_log_skips_detail_only_changes() -> None:
+async def test_repeated_reason_is_logged_once() -> None:
     """A detail that includes an elapsed time is different on every renewal."""
     undecided = [Permission(None, "quorum is unknown", f"for about {seconds} s") for seconds in range(3)]
     permit = ScriptedPermit(

@@ -27,7 +27,8 @@ from votequorum_ipc.blocking import Votequorum
 STOP_WITHIN = 1.0
 
 
-def test_holder_command_and_lock_takeover(cluster3: Cluster, tmp_path: Path) -> None:
+def test_holder_subcommand_reports_lock_owner(cluster3: Cluster, tmp_path: Path) -> None:
+    """Also checks that another node takes over after SIGTERM, and after the holder is isolated."""
     with lock_cluster(cluster3, tmp_path, STOP_WITHIN) as contenders:
         first = contenders.holder()
         answers = {node.nodeid: votequorum_ipc(node, "holder", NAME) for node in cluster3}
@@ -114,7 +115,7 @@ trio.run(run_qdevice, "lease", Lease(sys.argv[1], silence=3))
 
 
 @pytest.mark.thorough
-def test_one_holder_with_flapping_link(start_cluster: StartCluster, tmp_path: Path) -> None:
+def test_lock_stays_exclusive_with_flapping_link(start_cluster: StartCluster, tmp_path: Path) -> None:
     """The flapping link keeps the vote of a dead device alive.
 
     Each membership change restarts sync_timeout, so `getinfo` reports quorum in both partitions.
@@ -159,7 +160,7 @@ def quorate(node: Daemon) -> bool:
     return status is not None and status.quorate
 
 
-def test_two_node_lock_is_refused(start_daemon: StartDaemon) -> None:
+def test_lock_is_refused_with_two_node_option(start_daemon: StartDaemon) -> None:
     config = Config(nodes=(Node(1), Node(2, "127.0.0.2")), quorum={"two_node": 1})
     refused = votequorum_ipc(start_daemon(config), "run", "--lock", "web", "--", "true")
     assert refused.returncode == 125
@@ -168,7 +169,7 @@ def test_two_node_lock_is_refused(start_daemon: StartDaemon) -> None:
 
 
 @pytest.mark.thorough
-def test_one_holder_after_failed_fencing(start_cluster: StartCluster, tmp_path: Path) -> None:
+def test_one_holder_remains_after_split_brain(start_cluster: StartCluster, tmp_path: Path) -> None:
     nodes = start_cluster(Config(nodes=(Node(1), Node(2)), quorum={"two_node": 1}))
     with lock_cluster(nodes, tmp_path, STOP_WITHIN, "--fenced") as contenders:
         first = contenders.holder()

@@ -50,7 +50,7 @@ def test_public_classes_unpickle(release):
     assert failures == {}
 
 
-def test_config_and_latency_unpickle(release):
+def test_config_and_latency_can_be_unpickled(release):
     config, latency = load(release["examples"]["config"]), load(release["examples"]["latency"])
     assert config == ClusterConfig.of(2, two_node=True) == copy.deepcopy(config)
     assert latency == Latency(0.001, 0.002, seed=3)
@@ -63,7 +63,7 @@ def test_parsed_conf_unpickles(release):
     assert conf.before_upgrade == current.before_upgrade
 
 
-def test_report_unpickles_and_replays(release):
+def test_unpickled_report_can_be_replayed(release):
     report = load(release["examples"]["report"])
     current = check(report.config)
     assert (report.exit_code, report.summary) == (current.exit_code, current.summary)

@@ -18,7 +18,7 @@ from votequorum_ipc.testing import (
 
 
 @thread_and_process
-def test_faults_work_through_proxy(open_cluster):
+def test_proxy_can_inject_faults(open_cluster):
     with open_cluster(nodes=3, detection_delay=True) as cluster, connected(cluster, 1) as votequorum:
         cluster.pause(1)
         with pytest.raises(Timeout):
@@ -47,13 +47,13 @@ def test_faults_work_through_proxy(open_cluster):
         assert not quorate(cluster, 1)
 
 
-def test_reforming_ring_of_down_node_is_noop():
+def test_new_ring_on_stopped_node_does_nothing():
     with simulated_cluster_in_thread(nodes=3) as cluster:
         cluster.kill(1)
         assert Happening("reform", (1,)).happen(cluster) == []
 
 
-def test_runtime_totem_keys_follow_reload():
+def test_reload_updates_totem_timeouts_in_cmap():
     with (
         simulated_cluster_in_thread(nodes=2, token=1000) as cluster,
         blocking.Cmap.initialize(address=cluster.address(1)) as cmap,
@@ -64,7 +64,8 @@ def test_runtime_totem_keys_follow_reload():
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-async def test_pause_blocks_events_and_connects(transport, autojump_clock):
+async def test_paused_node_does_not_serve_clients(transport, autojump_clock):
+    """Events and new connections are delayed until the node resumes."""
     async with (
         simulated_cluster(nodes=2, transport=transport) as cluster,
         Cmap.initialize(address=cluster.address(1)) as cmap,
@@ -111,7 +112,7 @@ async def test_device_votes_again_after_pause():
         assert (info.total_votes, InfoFlags.QDEVICE_CAST_VOTE in info.flags) == (3, True)
 
 
-async def test_fault_set_while_down_applies_on_start():
+async def test_fault_can_be_set_before_node_starts():
     async with simulated_cluster(nodes=2) as cluster:
         cluster.kill(1)
         cluster.set_busy(1)

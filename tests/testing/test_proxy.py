@@ -99,7 +99,7 @@ def test_kill_disconnects_clients() -> None:
             votequorum.getinfo(timeout=30)
 
 
-def test_delayed_call_completes_with_keep_time() -> None:
+def test_keep_time_option_completes_delayed_call() -> None:
     options: dict[str, Any] = {"device": DeviceConfig(votes=1), "latency": Latency(seed=1)}
     with (
         simulated_cluster_in_thread(nodes=2, keep_time=True, **options) as cluster,
@@ -171,7 +171,7 @@ def test_process_exits_when_parent_is_killed() -> None:
     eventually(gone, otherwise="the cluster's process has ended")
 
 
-def test_process_death_fails_next_call() -> None:
+def test_call_raises_if_cluster_process_died() -> None:
     with simulated_cluster_in_process(nodes=1) as cluster:
         match = re.fullmatch(r"@vqsim-(\d+)-.*", cluster.address(1))
         assert match is not None
@@ -200,7 +200,7 @@ class TimeLimit(Exception):
 
 
 @pytest.mark.parametrize("receives", [False, True], ids=["before the answer", "after it"])
-def test_interrupted_call_response_is_dropped(receives, monkeypatch):
+def test_stale_response_is_discarded(receives, monkeypatch):
     """The next call must not receive the response to a call that a signal interrupted."""
     with simulated_cluster_in_thread(nodes=2) as cluster:
         right = cluster.address(2)

@@ -46,7 +46,7 @@ def pairs(seen) -> list[tuple[int, int]]:
     return [(GETINFO.decode(c.request).nodeid, GETINFO_RESPONSE.decode(c.answer).nodeid) for c in calls]
 
 
-def test_pairing_survives_ring_wraparound(fake):
+def test_calls_are_paired_after_ring_wraps(fake):
     connection = watched(fake)
     for first in range(0, 3000, 10):
         for nodeid in range(first, first + 10):
@@ -94,7 +94,7 @@ def test_existing_connection_shows_history(fake):
     assert (call.at, pairs([call])) == (2, [(5, 5)])
 
 
-def test_pending_request_defers_pairing(fake):
+def test_pairing_waits_for_pending_response(fake):
     fake.call(1)
     fake.request(2)
     connection = watched(fake, is_new=False)
@@ -104,7 +104,7 @@ def test_pending_request_defers_pairing(fake):
     assert pairs(connection.poll(2)) == [(1, 1), (2, 2)]
 
 
-def test_deferred_call_gets_no_old_response(fake):
+def test_old_response_is_not_paired_with_new_call(fake):
     """qdevice_register has left the request ring, but its response waits for the cluster."""
     fake.call(1)
     fake.requests.write(QDEVICE_REGISTER.encode(name="device"))
@@ -126,7 +126,8 @@ def test_unread_events_are_reported(fake):
     assert not [*connection.stalls(3)]
 
 
-def test_full_event_ring_warns_of_memory_growth(fake):
+def test_full_event_ring_is_reported(fake):
+    """The report warns that corosync queues further events in memory."""
     connection = watched(fake)
     while fake.events.write(EXPECTEDVOTES_NOTIFICATION.encode(context=0, expected_votes=3)):
         pass

@@ -97,7 +97,7 @@ def test_editcap_conversion_keeps_records(tmp_path, file_format):
     assert summary(read(editcap(path, "-F", file_format))) == summary(read(path))
 
 
-def test_filtered_file_keeps_calls_paired(tmp_path):
+def test_calls_stay_paired_after_filtering(tmp_path):
     client = Client(TOOL, "votequorum")
     calls = [SeenCall(n, client, b"request %d" % n, b"response %d" % n) for n in (1, 2, 3)]
     # Packet 1 describes the program.
@@ -123,12 +123,12 @@ def large_messages():
 
 
 @pytest.mark.parametrize("length", [11, 12, 13, 107])
-def test_long_service_name_round_trip(tmp_path, length):
+def test_long_service_name_is_preserved(tmp_path, length):
     events = [SeenEvent(1, Client(TOOL, "s" * length), bytes(size)) for size in (24, 300_000)]
     assert summary(read(editcap(recorded(tmp_path / "file", *events)))) == summary(events)
 
 
-def test_large_messages_survive_wireshark(tmp_path):
+def test_editcap_preserves_large_messages(tmp_path):
     calls = large_messages()
     path = recorded(tmp_path / "file", *calls)
     assert summary(read(path)) == summary(calls)
@@ -154,7 +154,7 @@ def test_missing_fragment_is_reported(tmp_path, dropped):
         (lambda raw: raw[:40] + b"\4" + raw[41:], "unsupported format version 4"),
     ],
 )
-def test_invalid_file_error_gives_reason(tmp_path, change, problem):
+def test_invalid_file_is_rejected_with_reason(tmp_path, change, problem):
     path = recorded(tmp_path / "file", *(SeenEvent(n, Client(TOOL, "cpg"), b"event") for n in range(50)))
     path.write_bytes(change(path.read_bytes()))
     with pytest.raises(MessageError, match=f"^{path}: .*{problem}"):

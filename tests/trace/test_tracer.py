@@ -195,7 +195,8 @@ def test_optional_syscalls_may_be_missing(monkeypatch, restrict):
     assert GETINFO.decode(call.request).nodeid == 7
 
 
-def test_file_descriptors_above_fd_setsize():
+def test_high_file_descriptors_are_supported():
+    """File descriptors above FD_SETSIZE cannot be passed to `select`."""
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     if limits[1] < 2048:
         skip_unavailable("the limit on open files is too low")
@@ -222,7 +223,7 @@ def test_non_corosync_messages_are_not_paired():
     assert [(each.name, each.error) for each in seen] == [("request", ""), ("request", ""), ("response", "")]
 
 
-def test_other_server_is_not_called_corosync(monkeypatch, empty_directory):
+def test_generic_server_is_not_labeled_corosync(monkeypatch, empty_directory):
     monkeypatch.setattr("votequorum_ipc.trace.discovery._RING_CREATION_TIMEOUT", 0.1)
     with Tracer(os.getpid(), is_corosync=False) as tracer:
         seen = until(tracer, lambda seen: troubles(seen, "was refused"))

@@ -43,7 +43,7 @@ def test_kill_reason_is_escaped(cluster: SimulatedClusterProxy, caplog: pytest.L
 
 
 @all_backends()
-async def test_notice_cause_is_escaped(cluster: SimulatedClusterProxy) -> None:
+async def test_node_name_in_quorum_notice_is_escaped(cluster: SimulatedClusterProxy) -> None:
     cluster.kill(2, 3)
     async with watch_quorum(cluster.address(1)) as watcher:
         notices = [*NoticeTracker().of_view(await watcher.current())]
@@ -51,7 +51,7 @@ async def test_notice_cause_is_escaped(cluster: SimulatedClusterProxy) -> None:
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_wait_reason_is_escaped(
+async def test_node_name_in_log_is_escaped(
     cluster: SimulatedClusterProxy, caplog: pytest.LogCaptureFixture
 ) -> None:
     cluster.kill(2, 3)

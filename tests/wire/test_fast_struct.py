@@ -219,7 +219,7 @@ def trailing_lists(draw):
 
 @given(samples() | trailing_lists(), st.data())
 @settings(max_examples=300, deadline=None)
-def test_layout_matches_struct(sample, data):
+def test_message_behaves_like_plain_struct(sample, data):
     layout = request("random", 9, "req_random", *sample.fields)
     reference = c.Struct(*sample.reference, c.Terminated)
 
@@ -281,7 +281,7 @@ STREAM_FIELDS = {
 @pytest.mark.parametrize("kind", STREAM_FIELDS)
 @given(before=samples(nest=False), after=samples(nest=False), offset=st.sampled_from([0, 3]))
 @settings(max_examples=5, deadline=None)
-def test_stream_fields_match_struct(kind, before, after, offset):
+def test_fields_can_access_the_stream(kind, before, after, offset):
     """A message behaves like a plain Struct that is given the right header, and has a stream of its own."""
     field, value = STREAM_FIELDS[kind]
     fields = [*before.fields, "tested" / field, "after" / FastStruct(*after.fields), "last" / c.Int32un]
@@ -348,7 +348,7 @@ def pickled(value):
 
 
 @pytest.mark.parametrize("value", [None, -1, 2**70, 1e300, "x", b"toolong", b"", [1], bytearray(3), True])
-def test_invalid_values_match_struct(value):
+def test_invalid_values_fail_as_in_plain_struct(value):
     for field, _ in CONSTRUCTS_OWN:
         fields = ["before" / c.Int8un, "tested" / field]
         values = {"before": 1, "tested": value}

@@ -116,14 +116,14 @@ def empty_value(bare: c.Construct) -> Any:
 
 @given(st.sampled_from(LAYOUTS), st.binary(max_size=400))
 @many
-def test_decode_arbitrary_bytes(layout: Layout, data: bytes) -> None:
+def test_random_bytes_do_not_crash_decode(layout: Layout, data: bytes) -> None:
     """`MessageError` is the only exception allowed."""
     check_decode(layout, data)
 
 
 @given(valid(), st.data())
 @many
-def test_decode_corrupted_message(message: Frame, data: st.DataObject) -> None:
+def test_corrupt_message_does_not_crash_decode(message: Frame, data: st.DataObject) -> None:
     """`MessageError` is the only exception allowed."""
     raw = bytearray(message.data)
     for _ in range(data.draw(st.integers(1, 4))):
@@ -337,7 +337,7 @@ def test_name_ends_at_length_or_nul(layout: Layout, name: str, raw: bytes, lengt
 
 @given(st.binary(max_size=60))
 @many
-def test_read_arbitrary_header(data: bytes) -> None:
+def test_random_header_does_not_crash_parser(data: bytes) -> None:
     """`MessageError` is the only exception allowed."""
     for read in (message_id, reply_error):
         found = outcome(read, data)
@@ -380,7 +380,7 @@ def invalid_values(bare: c.Construct) -> list[Any]:
 
 
 @every_shape
-def test_invalid_value_error_names_field(layout: Layout) -> None:
+def test_encoding_error_includes_field_name(layout: Layout) -> None:
     fields = {name: empty_value(bare) for name, bare in named_fields(layout).items()}
     for name, bare in named_fields(layout).items():
         for value in invalid_values(bare):
@@ -411,7 +411,7 @@ def test_bad_field_names_raise_type_error(layout: Layout) -> None:
         (votequorum.QDEVICE_SET_EXTRA_INFO, 20, b"12345", 29),
     ],
 )
-def test_extra_info_offset_and_padding(layout: Layout, start: int, data: bytes, size: int) -> None:
+def test_extra_info_layout_matches_corosync(layout: Layout, start: int, data: bytes, size: int) -> None:
     """The data starts before the end of the struct, and `size` includes the struct's padding."""
     # These sizes and offsets come from corosync's main branch as of August 2026.
     header = 16 if layout.kind is Kind.REQUEST else 24

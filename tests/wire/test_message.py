@@ -35,7 +35,7 @@ def test_build_fills_header_and_counts():
     assert built == struct.pack("=i4xi4xi4xi4xQIII4x", 3, 56, 1, 1, 9, 2, 4, 5)
 
 
-def test_explicit_values_override_computed():
+def test_computed_fields_can_be_overridden():
     """They are used even if they are wrong."""
     values = {"id": 77, "size": 5, "error": 6, "quorate": 1, "ring_seq": 9, "view_list_entries": 1000}
     built = quorum.NOTIFICATION.construct.build(values | {"view_list": [4]})
@@ -61,7 +61,8 @@ def test_parse_error_is_construct_error(raw, field):
         assert caught.value.field.endswith(field)
 
 
-def test_construct_select_picks_matching_message():
+def test_messages_can_be_used_in_select():
+    """`construct.Select` picks the definition that matches the message."""
     either = c.Select(votequorum.GETINFO.construct, votequorum.SETVOTES.construct)
     assert either.parse(SETVOTES) == {"id": 2, "size": 24, "votes": 3, "nodeid": 2}
 
@@ -76,7 +77,7 @@ def test_parse_stops_after_size_bytes():
     assert stream.read() == b"rest"
 
 
-def test_message_embedded_in_struct():
+def test_message_can_be_embedded_in_struct():
     record = c.Struct("time" / c.Int8un, "message" / cpg.MCAST.construct, "end" / c.Const(b"!"))
     built = record.build({"time": 5, "message": {"guarantee": 2, "message": b"hi"}})
     assert built == b"\x05" + cpg.MCAST.encode(guarantee=2, message=b"hi") + b"!"
@@ -89,7 +90,8 @@ def test_parsed_lists_have_named_items():
 
 
 @pytest.mark.parametrize("service", wire.SERVICES)
-def test_recorded_messages_parse_by_direction(service):
+def test_parser_identifies_recorded_messages(service):
+    """`from_client` and `from_server` each find the layout of every message in their direction."""
     messages = wire.service_messages(service)
     recorded = [(frame, layout) for frame in load(service) if (layout := layout_of(service, frame))]
     assert recorded
@@ -117,7 +119,7 @@ def test_payload_is_counted_in_bytes(payload):
     assert cpg.MCAST.decode(cpg.MCAST.encode(guarantee=2, message=payload)).message == bytes(payload)
 
 
-def test_range_error_names_integer_type():
+def test_range_error_shows_expected_type():
     with pytest.raises(InvalidParam, match=r"^getinfo request\.nodeid: expected uint32, got -1$"):
         votequorum.GETINFO.encode(nodeid=-1)
 
@@ -137,12 +139,12 @@ def test_dataclass_replace_changes_message_id():
     assert wire.message_id(dataclasses.replace(votequorum.GETINFO, id=77).encode(nodeid=1)) == 77
 
 
-def test_event_and_failure_layouts_work_alone():
+def test_layouts_can_be_defined_without_service():
     assert event("tick", 3, "tick").encode() == struct.pack("=i4xi4xi4x", 3, 24, 1)
     assert failure("no", 4, "no").is_failure
 
 
-def test_identify_custom_service_message(shop):
+def test_custom_message_is_identified(shop):
     order = shop.request("order", 0, "amount" / c.Int32ub)
     receipt = shop.response("order", 0, "text" / c.GreedyBytes)
     assert shop.layouts == (order, receipt)
@@ -152,20 +154,21 @@ def test_identify_custom_service_message(shop):
         shop.request("order", 1)
 
 
-def test_const_and_rebuild_are_optional(shop):
+def test_computed_fields_may_be_omitted(shop):
     count = "count" / c.Rebuild(c.Int8un, c.len_(c.this.numbers))
     layout = shop.request("list", 1, "magic" / c.Const(b"M"), count, "numbers" / c.Int8un[c.this.count])
     assert layout.encode(numbers=[5, 6]) == struct.pack("=i4xi4x", 1, 20) + b"M\x02\x05\x06"
 
 
-def test_size_dependent_field_needs_size(shop):
+def test_size_is_required_if_a_field_uses_it(shop):
     layout = shop.request("blob", 1, "data" / c.Bytes(c.this.size - 16))
     assert layout.decode(layout.encode(size=18, data=b"ab")).data == b"ab"
     with pytest.raises(InvalidParam, match=r"blob request\.data"):
         layout.encode(data=b"ab")
 
 
-def test_error_names_nested_or_adapter_field(shop):
+def test_decoding_error_includes_field_path(shop):
+    """This also holds for nested fields, and for exceptions raised by an adapter."""
     inverse = c.ExprAdapter(c.Int8un, lambda obj, _: 1 / obj, lambda obj, _: int(1 / obj))
     layout = shop.request("odd", 1, "point" / c.Struct("x" / c.OneOf(c.Int8un, [1])), "inverse" / inverse)
     header = struct.pack("=i4xi4x", 1, 18)
@@ -222,7 +225,7 @@ def test_custom_message_can_be_copied(shop, clone):
     assert parsed._layout is layout
 
 
-def test_unpickle_undeclared_layout(shop):
+def test_unpickling_undeclared_layout_raises(shop):
     data = pickle.dumps(shop.request("order", 1)).replace(b"shop", b"chop")
     with pytest.raises(pickle.UnpicklingError, match="declare the order request of service 'chop'"):
         pickle.loads(data)
@@ -242,7 +245,7 @@ def test_construct_errors_can_be_copied(clone):
         assert (type(copied), str(copied), copied.path) == (caught.type, str(caught.value), caught.value.path)
 
 
-def test_count_field_works_in_compiled_struct():
+def test_compiled_struct_computes_item_count():
     def compiled(field):
         return c.Struct("count" / CountOf(c.Int8un, "items"), "items" / field).compile()
 
@@ -266,7 +269,7 @@ def test_circular_size_is_rejected(shop):
         layout.encode()
 
 
-def test_int_like_buffer_is_encoded_as_bytes():
+def test_numeric_buffer_is_encoded_as_bytes():
     class Scalar(ctypes.c_uint32):
         """A buffer with `__index__`, like `numpy.uint32`."""
 

@@ -26,7 +26,7 @@ def test_identify_refusal():
     assert identify("quorum", refused.data, from_server=True) is setup.REFUSAL
 
 
-def test_identify_unknown_id_or_service():
+def test_unknown_id_or_service_is_rejected():
     with pytest.raises(MessageError, match="quorum has no request with id 99"):
         identify("quorum", b"\x63\0\0\0")
     with pytest.raises(InvalidParam, match="unknown service 'ring'"):
@@ -65,7 +65,7 @@ def test_dump_covers_every_byte():
                     assert start + size == end, line
 
 
-def test_dump_skips_unused_error_body():
+def test_dump_omits_body_of_error_response():
     answer = find("votequorum", "getinfo response", "unknown node")
     assert votequorum.GETINFO_RESPONSE.dump(answer.data).endswith("0018  … 296 unused bytes")
 
@@ -84,7 +84,7 @@ def test_layout_parts_are_contiguous(layout):
     assert end == layout.least_size
 
 
-def test_parsed_message_pieces_are_contiguous():
+def test_parsed_fields_are_contiguous():
     data = quorum.V1_NODELIST_NOTIFICATION.encode(
         ring_id=(1, 2), member_list=[1, 2, 3], joined_list=[3], left_list=[]
     )

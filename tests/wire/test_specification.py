@@ -53,7 +53,7 @@ def test_undescribed_field_is_reported() -> None:
     assert "quorum / getquorate response: the field `quorate` has no description" in complaint
 
 
-def test_undescribed_field_fails_check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_generator_exits_on_undescribed_field(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in DOCUMENTS:
         (tmp_path / f"{name}.md").write_text(path(name).read_text())
     monkeypatch.setattr(generate, "DIRECTORY", tmp_path)
@@ -67,7 +67,7 @@ def test_undescribed_field_fails_check(tmp_path: Path, monkeypatch: pytest.Monke
 
 
 @pytest.mark.parametrize("text", ["layout: quorum / nothing", "layout: quorum", "nonsense: x"])
-def test_invalid_marker_raises(text: str) -> None:
+def test_invalid_generator_directive_raises(text: str) -> None:
     kind = text.split(":")[0]
     with pytest.raises(Drift):
         written(f"<!-- {text} -->\n<!-- /{kind} -->")

@@ -73,7 +73,7 @@ def test_recorded_message_round_trip(service: str, frame: Frame) -> None:
 
 
 @parametrize(WHOLE)
-def test_recorded_construct_round_trip(service: str, frame: Frame) -> None:
+def test_construct_rebuilds_recorded_message(service: str, frame: Frame) -> None:
     layout = require_layout(service, frame)
     parsed = layout.construct.parse(frame.data)
     assert (parsed.id, parsed.size) == (layout.id, len(frame.data))
@@ -168,7 +168,7 @@ def test_notification_echoes_context() -> None:
     assert decoded("votequorum", "expectedvotes_notification event", "four votes") == (1, request.context, 4)
 
 
-def test_isolated_node_sees_peers_dead() -> None:
+def test_isolated_node_reports_peers_as_dead() -> None:
     members = decoded("votequorum", "nodelist_notification event", "one node left")
     assert members.node_list == (1,)
     states = decoded("votequorum", "quorum_notification event", "one node left")
@@ -176,7 +176,7 @@ def test_isolated_node_sees_peers_dead() -> None:
     assert dict(states.node_list) == {1: 1, 2: 2, 3: 2}
 
 
-def test_v1_nodelist_has_joined_and_left() -> None:
+def test_v1_nodelist_shows_membership_changes() -> None:
     left = decoded("quorum", "v1_nodelist_notification event", "model 1, two nodes left")
     assert (left.member_list, left.joined_list, left.left_list) == ((1, 2), (), (3,))
     joined = decoded("quorum", "v1_nodelist_notification event", "model 1, three again")
@@ -193,7 +193,7 @@ def test_cmap_get_returns_whole_buffer() -> None:
     assert answer.value.rstrip(b"\0") == b"node1"
 
 
-def test_connection_response_paths() -> None:
+def test_connection_response_contains_paths() -> None:
     shm = decoded("setup", "connection response", "over shm")
     assert (shm.error, shm.connection_type, shm.max_msg_size) == (0, 1, 1 << 20)
     stems = [Path(stem).name for stem in (shm.request, shm.response, shm.event)]
@@ -203,7 +203,7 @@ def test_connection_response_paths() -> None:
     assert sockets.request.removesuffix("control-votequorum") + "votequorum" == sockets.response
 
 
-def test_ring_header_fields() -> None:
+def test_recorded_ring_header_is_parsed() -> None:
     (frame,) = (frame for frame in load("setup") if frame.message == "ring header")
     header = RING_HEADER.parse(frame.data)
     assert (header.write_pt, header.read_pt, header.ref_count, header.flow_control) == (8, 8, 2, 0)

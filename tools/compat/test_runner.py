@@ -41,21 +41,21 @@ def test_is_skipped(): pass
 """
 
 
-def test_cell_test_paths_exist() -> None:
+def test_tests_listed_in_matrix_exist() -> None:
     for cell in CELLS:
         for path in cell.paths:
             file, _, test = path.partition("::")
             assert f"def {test}" in (ROOT / file).read_text() if test else (ROOT / file).exists(), path
 
 
-def test_select_cells_by_name() -> None:
+def test_environments_are_selected_by_name() -> None:
     assert named([]) == list(CELLS)
     assert [cell.name for cell in named(["i386"])] == ["i386"]
     with pytest.raises(ValueError, match="no such cell: vax; choose from debian-12"):
         named(["vax"])
 
 
-def test_requirements_from_pyproject() -> None:
+def test_requirements_are_read_from_pyproject() -> None:
     names = {name_of(need) for need in read_requirements(ROOT / "pyproject.toml")}
     assert {"construct", "trio", "click", "pytest"} <= names
     assert not {"votequorum-ipc", "mypy"} & names
@@ -86,7 +86,7 @@ def test_read_junit_report(tmp_path: Path) -> None:
     assert read(report) == Report(("test_it.py::test_passes",), 1, failed)
 
 
-def test_table_lists_failed_and_untested() -> None:
+def test_table_shows_each_kind_of_result() -> None:
     outcomes = [
         Outcome(
             CELL, Versions("3.1.7", "2.0.6", "3.11.2"), passed=5, skipped=1, seconds=90, commit="0123abcd"
@@ -150,7 +150,7 @@ def test_failed_test_is_rerun_serially(tmp_path: Path, env: Environment) -> None
     )
 
 
-def test_corosync_variable_not_inherited(
+def test_corosync_env_var_is_not_inherited(
     tmp_path: Path, env: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """For `make compat`, COROSYNC names a directory, but the tests would treat it as a program."""
@@ -159,7 +159,7 @@ def test_corosync_variable_not_inherited(
     assert "COROSYNC is not set" in (tmp_path / "log").read_text()
 
 
-def test_storing_outcome_keeps_other_cells(tmp_path: Path) -> None:
+def test_results_are_stored_per_environment(tmp_path: Path) -> None:
     first, second, again = (
         Outcome(
             CELLS[1], Versions("3.1.7", "2.0.6", "3.11.2"), passed=5, failures=("a::b",), commit="0123abcd"
@@ -174,11 +174,11 @@ def test_storing_outcome_keeps_other_cells(tmp_path: Path) -> None:
     assert stored(tmp_path) == [second, again]
 
 
-def test_cell_fails_if_all_tests_are_skipped() -> None:
+def test_skipping_all_tests_is_a_failure() -> None:
     assert not Outcome(CELL, skipped=3).good
 
 
-def test_vm_report_read_from_console(tmp_path: Path) -> None:
+def test_report_is_read_from_vm_console(tmp_path: Path) -> None:
     report = tmp_path / "report.xml"
     report.write_text("<testsuites/>\n" * 100)
     script = init_script(["echo", "two words"], {"WAY": "a b"}, report)

@@ -36,7 +36,7 @@ def test_mutation_operators(change: str) -> None:
     assert f"least: {change}" in [each.name for each in mutants(SOURCE)]
 
 
-def test_docstrings_and_hints_not_mutated() -> None:
+def test_docstrings_and_types_are_not_mutated() -> None:
     assert all("Docstring: 1 < 2." in each.source for each in mutants(SOURCE))
     assert all("values: list[int]" in each.source for each in mutants(SOURCE))
 
@@ -49,7 +49,7 @@ def test_mutants_compile_with_unique_names(module: str) -> None:
         compile(each.source, module, "exec")
 
 
-def test_planned_paths_exist() -> None:
+def test_configured_modules_and_tests_exist() -> None:
     paths = [
         *(Path(PACKAGE, module) for module in PLAN),
         *(Path(test) for tests in PLAN.values() for test in tests),
@@ -58,13 +58,13 @@ def test_planned_paths_exist() -> None:
 
 
 @pytest.mark.parametrize("module", sorted({module for module, _ in judgments()}))
-def test_judged_mutants_exist(module: str) -> None:
+def test_allowlisted_mutants_still_exist(module: str) -> None:
     existing = {mutant.name for mutant in mutants((ROOT / PACKAGE / module).read_text())}
     judged = {name for judged_module, name in judgments() if judged_module == module}
     assert judged - existing == set()
 
 
-def test_unjudged_survivor_is_flagged() -> None:
+def test_new_surviving_mutant_is_reported() -> None:
     mutant = mutants(SOURCE)[0]
     results = [Result("ipc/waiting.py", mutant, outcome) for outcome in (Outcome.SURVIVED, Outcome.KILLED)]
     assert score(results) == 0.5

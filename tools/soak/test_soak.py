@@ -35,7 +35,7 @@ def events(*numbers: int) -> list[list[object]]:
 
 
 @pytest.mark.parametrize("numbers", [(0, 1, 2, 3, 4, 5), (2, 3, 4, 5), (2, 4, 5), (5,)])
-def test_gap_check_accepts_log_suffix(numbers: tuple[int, ...]) -> None:
+def test_history_may_start_later_than_log(numbers: tuple[int, ...]) -> None:
     assert gap(events(*numbers), LOG, until=6, lost=False) is None
 
 
@@ -49,12 +49,12 @@ def test_gap_check_accepts_log_suffix(numbers: tuple[int, ...]) -> None:
         ((2, 4, 3, 5), False),  # two are swapped
     ],
 )
-def test_gap_check_detects_wrong_events(numbers: tuple[int, ...], lost: bool) -> None:
+def test_history_with_wrong_events_is_rejected(numbers: tuple[int, ...], lost: bool) -> None:
     """Missing, duplicated and reordered events are all detected."""
     assert gap(events(*numbers), LOG, until=6, lost=lost)
 
 
-def test_gap_check_tolerates_daemon_crash() -> None:
+def test_last_event_may_be_lost_in_crash() -> None:
     assert gap(events(1, 2, 4), LOG, until=6, lost=True) is None
     # The daemon sent an event, but died before logging it.
     assert gap([*events(4, 5), ["quorum", "1.6", True, [1]]], LOG, until=6, lost=True) is None
@@ -62,7 +62,7 @@ def test_gap_check_tolerates_daemon_crash() -> None:
     assert gap(events(1, 2), LOG, until=3.5, lost=False) is None
 
 
-def test_gap_check_accepts_repeated_first_ring() -> None:
+def test_history_may_repeat_its_first_ring() -> None:
     """A history may start with a ring that is announced again later."""
     assert gap(events(2, 2, 4, 5), LOG, until=6, lost=False, starts_early=True) is None
     assert gap(events(2, 2, 2, 4, 5), LOG, until=6, lost=False, starts_early=True)
@@ -70,7 +70,7 @@ def test_gap_check_accepts_repeated_first_ring() -> None:
     assert gap(events(2, 4), LOG, until=6, lost=False, starts_early=True)
 
 
-def test_ambiguous_quorum_log_is_unknown() -> None:
+def test_quorum_is_unknown_if_log_is_ambiguous() -> None:
     """Between two identical quorum lines, a membership may or may not have been quorate."""
     run = Run()
     primary, other = (

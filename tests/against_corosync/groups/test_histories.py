@@ -19,7 +19,7 @@ from .history import run
 
 
 @each_transport
-async def test_real_members_share_history(
+async def test_real_cpg_members_see_same_events(
     start_cluster: StartCluster, transport: Literal["shm", "socket"]
 ) -> None:
     world = Real(start_cluster(Config(nodes=three_nodes(), transport=transport)))
@@ -30,7 +30,7 @@ async def test_real_members_share_history(
 @pytest.mark.parametrize(
     "seed", [*range(5), *(pytest.param(each, marks=pytest.mark.thorough) for each in range(5, 12))]
 )
-async def test_simulated_members_share_history(seed: int) -> None:
+async def test_simulated_cpg_members_see_same_events(seed: int) -> None:
     async with simulated_cluster(3, latency=Latency(seed=seed)) as cluster:
         with trio.fail_after(60):
             await run(Simulated(cluster), seed, burst=5, messages=300)

@@ -24,7 +24,8 @@ def test_unreadable_file_exits_1(words: tuple[str, ...]) -> None:
     assert (done.returncode, done.stderr) == (1, f"votequorum-ipc check: {file}: Permission denied\n")
 
 
-def test_unclosed_section_hides_provider(tmp_path: Path) -> None:
+def test_unclosed_section_is_reported(tmp_path: Path) -> None:
+    """The unclosed nodelist section swallows the quorum section, so there is no provider."""
     text = conf(3).replace("}\nquorum", "quorum") + "}\n"
     result = run(write(tmp_path, text))
     first, second = result.stderr.splitlines()

@@ -9,7 +9,8 @@ from votequorum_ipc.cli.check.progress import ProgressPrinter
 
 
 @pytest.mark.parametrize(("is_terminal", "count"), [(True, 1), (False, 0)])
-def test_finding_printed_once_on_tty_only(is_terminal, count, capsys, monkeypatch):
+def test_progress_is_printed_only_on_a_tty(is_terminal, count, capsys, monkeypatch):
+    """Each finding is printed once, even if several updates include it."""
     monkeypatch.setattr("sys.stderr.isatty", lambda: is_terminal)
     printer = ProgressPrinter()
     for states in (10, 20):

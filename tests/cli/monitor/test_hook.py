@@ -90,7 +90,8 @@ async def logged(log: Path, *lines: str) -> None:
     await eventually_async(lambda: log.read_text().splitlines() == [*lines], otherwise=log.read_text)
 
 
-async def test_hook_runs_on_start_change_and_stop(log: Path) -> None:
+async def test_hook_runs_for_every_event(log: Path) -> None:
+    """The hook also runs when the monitor starts and when it stops."""
     async with simulated_cluster(nodes=3) as cluster:
         async with monitoring(cluster, LOG, "quorum", "membership"):
             await logged(log, "status: quorate")
@@ -297,7 +298,7 @@ async def test_signal_runs_final_hook_before_exit(log: Path, number: signal.Sign
         process.send_signal(number)
 
 
-async def test_terminal_hangup_exits(log: Path) -> None:
+async def test_monitor_exits_when_terminal_closes(log: Path) -> None:
     ours, its = os.openpty()
     async with started(log, stdin=its, has_terminal=True):
         os.close(its)
@@ -382,7 +383,7 @@ def fake_ip(tmp_path: Path, log: Path) -> dict[str, str]:
         ("unknown", "", False, ""),
     ],
 )
-def test_floating_address_on_first_node_only(
+def test_only_first_node_holds_floating_address(
     fake_ip: dict[str, str], log: Path, state: str, members: str, has: bool, done: str
 ) -> None:
     """Only the first node of a quorate partition holds the address."""
@@ -402,7 +403,9 @@ def test_floating_address_removed_on_error(fake_ip: dict[str, str], log: Path) -
     assert log.read_text() == "address del 192.0.2.10/24 dev eth0\n"
 
 
-async def test_mail_has_change_and_state(log: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_mail_example_reports_quorum_loss(
+    log: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     sendmail = tmp_path / "sendmail"
     sendmail.write_text('#!/bin/sh\n[ "$*" = "-t -oi" ] && cat >> "$LOG"\n')
     sendmail.chmod(0o755)
@@ -470,7 +473,7 @@ def test_systemd_unit_is_valid(tmp_path: Path) -> None:
     assert done.stderr == ""
 
 
-def test_systemd_unit_sets_final_hook_variables() -> None:
+def test_systemd_unit_and_monitor_set_same_env() -> None:
     """If monitor is killed, the unit runs the command with the variables that monitor would set."""
     unit = (ROOT / "contrib" / "votequorum-monitor@.service").read_text()
     told = dict(re.findall(r"(QUORUM_\w+)=(\S*)", unit))

@@ -12,7 +12,7 @@ from votequorum_ipc.cli.serve.console import Console
 from votequorum_ipc.testing import configuration, simulated_cluster
 
 
-async def test_failed_up_command_changes_nothing() -> None:
+async def test_failed_node_start_changes_nothing() -> None:
     """If an address is in use or a node is unknown, no node is started or moved."""
     async with simulated_cluster(4) as cluster:
         cluster.kill(3, 4)
@@ -38,7 +38,8 @@ async def test_failed_up_command_changes_nothing() -> None:
         assert cluster.model.partitions() == [(1, 2, 3, 4)]
 
 
-async def test_leave_and_heal_commands_update_cluster() -> None:
+async def test_commands_can_remove_and_reconnect_nodes() -> None:
+    """`leave` removes nodes cleanly, and `heal` merges the partitions."""
     async with simulated_cluster(4, allow_downscale=True) as cluster:
         console = Console(cluster)
         console.run("leave 3,4")

@@ -45,7 +45,7 @@ def refusal(content: bytes, version: str) -> str:
         (conf(KEY, after="uidgid {\nuid: 0\ninner {\ngid: 0\n}\n}\n"), True, False),
     ],
 )
-def test_files_accepted_by_3_1_7_and_main(content: bytes, starts: bool, starts_with_main: bool) -> None:
+def test_file_validity_depends_on_release(content: bytes, starts: bool, starts_with_main: bool) -> None:
     assert (refusal(content, "3.1.7") == "", refusal(content, "main") == "") == (starts, starts_with_main)
 
 
@@ -58,7 +58,7 @@ def test_files_accepted_by_3_1_7_and_main(content: bytes, starts: bool, starts_w
         ("secauth: on", ""),
     ],
 )
-def test_upgrade_advice_lists_required_changes(totem: str, said: str) -> None:
+def test_changes_needed_for_upgrade_are_listed(totem: str, said: str) -> None:
     needed = parse_corosync_conf(conf(totem, KEY)).before_upgrade
     assert said in needed
     assert bool(said) == bool(needed)
@@ -97,7 +97,7 @@ def test_parser_changes_in_3_1_10(content, starts, starts_with_3_1_10):
     assert (refusal(content, "3.1.9") == "", refusal(content, "3.1.10") == "") == (starts, starts_with_3_1_10)
 
 
-def test_node_subsection_in_3_1_10():
+def test_3_1_10_parses_section_inside_node():
     keys = keys_in_3_1_10(conf().replace(b"name: a", b"site {\nnodeid: x\n}\nname: a"))
     assert {name: value for name, value in keys.items() if name.startswith("nodelist.")} == {
         "nodelist.node.0.nodeid": 1,
@@ -107,7 +107,7 @@ def test_node_subsection_in_3_1_10():
     }
 
 
-def test_logger_subsection_in_3_1_10():
+def test_3_1_10_parses_section_inside_logger():
     keys = keys_in_3_1_10(conf(after="logging {\nlogger_subsys {\ninner {\ndebug: x\n}\nsubsys: A\n}\n}\n"))
     assert keys["logging.logger_subsys.A.inner.debug"] == "x"
 
@@ -119,6 +119,7 @@ def test_byte_0xa0_is_kept_inside_value():
     )
 
 
-def test_logging_daemon_corosync_sets_global_keys():
+def test_corosync_logging_options_become_global():
+    """Options in a logging_daemon section named corosync are stored directly under logging."""
     keys = keys_in_3_1_10(conf(after="logging {\nlogging_daemon {\nname: corosync\ndebug: on\n}\n}\n"))
     assert [name for name in keys if name.startswith("logging.")] == ["logging.debug"]

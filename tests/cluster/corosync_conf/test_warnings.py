@@ -31,7 +31,7 @@ def messages_for(text: str) -> tuple[str, ...]:
 
 @pytest.mark.parametrize("text", NOT_CLOSED.values(), ids=NOT_CLOSED)
 @pytest.mark.parametrize("end", ["", "}\n"])
-def test_unclosed_section_is_named(text: str, end: str) -> None:
+def test_unclosed_section_is_reported(text: str, end: str) -> None:
     """The message gives the line on which the next section begins."""
     [cause] = [cause for cause, file in NOT_CLOSED.items() if file == text]
     assert cause in messages_for(text + end)
@@ -60,7 +60,7 @@ def test_unclosed_section_does_not_hide_error() -> None:
         ("ring0_addr: ", "10.0.0.3"),
     ],
 )
-def test_trailing_comment_named_as_cause(key: str, value: str) -> None:
+def test_error_points_to_trailing_comment(key: str, value: str) -> None:
     before = key.partition("\n")[0] if "\n" in key else key + value
     text = conf(3).replace(before, f"{key}{value}  # note")
     with pytest.raises(ConfigurationError, match=f"on its own line; corosync reads '{value}  # note'"):
@@ -68,7 +68,7 @@ def test_trailing_comment_named_as_cause(key: str, value: str) -> None:
 
 
 @pytest.mark.parametrize("value", ["db1  # old box", '"db1"'])
-def test_comment_or_quotes_in_node_name_warn(value: str) -> None:
+def test_warns_of_comment_or_quotes_in_name(value: str) -> None:
     conf_ = parse_corosync_conf(conf(3).replace("nodeid: 1", f"nodeid: 1\n        name: {value}"))
     assert conf_.cluster.nodes[0].name == value
     [warning] = conf_.warnings

@@ -36,14 +36,14 @@ KNOWN_CALLERS = {
 
 
 @pytest.mark.parametrize("name", KNOWN_CALLERS)
-def test_regression_callers_get_no_stale_quorum(name):
+def test_stale_quorum_regressions(name):
     """Each of these callers has reported quorum long after its node had lost it."""
     outcome = run_plan(KNOWN_CALLERS[name])
     assert outcome.violation is None, "\n".join([outcome.violation, *outcome.trace])
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_no_stale_quorum_if_ring_forms_mid_query(seed):
+def test_status_of_old_ring_is_not_returned(seed):
     """The status of the old ring must not be combined with the healthy statistics of the new one."""
     partition = Episode(Fault.PARTITION, start=0.1, resume=0.1, end=8.4)
     tasks = (Habits(iterates=False),)
@@ -61,6 +61,6 @@ def test_random_callers_satisfy_invariants(seed):
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(20))
-def test_seed_replays_history(seed):
+def test_same_seed_gives_same_trace(seed):
     """Threads and asyncio must not make a history depend on the operating system's scheduler."""
     assert run(seed).trace == run(seed).trace
