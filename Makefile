@@ -106,7 +106,7 @@ staleness: $(VENV)/.installed-bench deps
 	$(BIN)/python -m tools.staleness.callers $(CALLERS_ARGS)
 
 campaigns: $(VENV)/.installed deps
-	$(BIN)/python -m fuzz.campaigns
+	$(BIN)/python -m fuzz.campaigns $(CAMPAIGNS_ARGS)
 
 planted-bugs: $(VENV)/.installed deps
 	unshare --user --map-root-user --net $(BIN)/python -m fuzz.planted $(PLANTED_ARGS)
@@ -163,8 +163,8 @@ format: $(VENV)/.installed
 	$(BIN)/ruff format .
 
 model-check: $(VENV)/.installed deps
-	$(PYTEST) --thorough -m "thorough or hypothesis"
-	$(BIN)/python -m tests.check.walks
+	$(PYTEST) --thorough -m "thorough or hypothesis" $(PYTEST_ARGS)
+	$(BIN)/python -m tests.check.walks $(WALKS_ARGS)
 	$(BIN)/python -m tests.against_corosync.model_check $(MODEL_CHECK_ARGS)
 
 compat: $(VENV)/.installed deps
