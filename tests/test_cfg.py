@@ -153,7 +153,7 @@ async def test_ring_status_raises_if_node_has_no_name(start_daemon):
 # --- configuration ---
 
 
-async def test_old_reload_error_is_not_reported_again(start_daemon, monkeypatch):
+async def test_previous_reload_error_is_not_repeated(start_daemon, monkeypatch):
     if installation.version() >= (3, 1, 9):
         pytest.skip("this corosync deletes the key that the test sets in its place")
     with start_daemon(Config()).namespace():
@@ -188,7 +188,7 @@ async def test_reload_accepts_only_valid_config(start_daemon: StartDaemon) -> No
         await cfg.reopen_log_files()
 
 
-async def test_old_daemon_reload_raises_invalid_param(monkeypatch):
+async def test_bad_config_raises_on_old_corosync(monkeypatch):
     """Old daemons report a syntax error as CS_ERR_LIBRARY, but `Library` means a lost connection."""
     responses = [status(wire.RELOAD_CONFIG_RESPONSE, CsErrorCode.LIBRARY)]
 
@@ -236,7 +236,7 @@ async def test_tracking_client_can_veto_shutdown(start_daemon: StartDaemon) -> N
     ]
 
 
-async def test_concurrent_or_unanswered_shutdown_raises(
+async def test_shutdown_raises_unless_clients_agree(
     start_daemon: StartDaemon,
 ) -> None:
     """A second concurrent shutdown is refused, and a shutdown without a reply is aborted."""

@@ -200,7 +200,7 @@ async def test_stats_can_be_cleared(start_daemon):
 
 
 @pytest.mark.parametrize("changes", [TrackType.MODIFY, TrackType.DELETE, ALL | TrackType.PREFIX])
-async def test_tracking_string_statistic_is_rejected(changes):
+async def test_string_stats_cannot_be_tracked(changes):
     """corosync would copy the string into 8 bytes. The name is only special in the statistics map."""
     async with simulated_cluster(1) as cluster:
         async with Cmap.initialize(map="stats", address=cluster.address(1)) as stats:
@@ -212,7 +212,7 @@ async def test_tracking_string_statistic_is_rejected(changes):
             await cmap.track_add(key, changes)
 
 
-async def test_procname_is_only_string_statistic(knet_daemon):
+async def test_only_procname_stats_are_strings(knet_daemon):
     """`track_add` recognizes string statistics by their name."""
     async with Cmap.initialize(map="stats") as stats:
         strings = [key for key, value in (await stats.items()).items() if isinstance(value, str)]

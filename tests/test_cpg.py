@@ -193,7 +193,7 @@ async def test_mcast_round_trip_with_libcpg(daemon: Daemon) -> None:
 
 
 @all_backends()
-async def test_fragments_dropped_when_sender_leaves(any_daemon: AnyDaemon) -> None:
+async def test_fragments_are_dropped_if_sender_leaves(any_daemon: AnyDaemon) -> None:
     async with member() as cpg:
         async with other_member() as other:
             assert isinstance(await cpg.next_event(), CpgConfchg)
@@ -208,7 +208,8 @@ async def test_fragments_dropped_when_sender_leaves(any_daemon: AnyDaemon) -> No
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_fragmented_mcast_restarts_on_confchg(any_daemon: AnyDaemon) -> None:
+async def test_large_message_is_intact_if_members_join(any_daemon: AnyDaemon) -> None:
+    """A membership change interrupts a fragmented message, which must then be sent again."""
     message = random.Random(0).randbytes(5 * WHOLE)
     joins = 0
     async with member() as cpg, task_group() as group:

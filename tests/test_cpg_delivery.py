@@ -93,7 +93,7 @@ async def test_mcast_reports_dropped_message_once(dropping):
         assert await next_message(cpg) == b"b"
 
 
-async def test_mcast_needs_membership(dropping):
+async def test_mcast_raises_after_leaving_group(dropping):
     """corosync would drop the message silently."""
     async with simulated_member() as cpg:
         await cpg.mcast(b"delivered before the leave")
@@ -185,7 +185,7 @@ async def test_finalize_keeps_fragmented_message_intact(dropping):
             assert await next_message(receiver) == message
 
 
-async def test_reader_skips_no_message_during_finalize():
+async def test_finalize_causes_no_gap_in_messages():
     """`finalize` discards events, so another task must not get any later ones."""
     received = []
 
@@ -342,7 +342,7 @@ async def test_exception_skips_wait_for_delivery(held):
 
 
 @pytest.mark.parametrize("size", [1, 10_000])
-async def test_finalize_returns_after_raw_event_is_read(size):
+async def test_raw_event_reads_do_not_block_finalize(size):
     """The handle must not wait for events that the program has taken from `Cpg.connection`."""
     async with simulated_member() as cpg:
         await cpg.connection.next_event()

@@ -86,7 +86,7 @@ def test_application_can_subclass_errors() -> None:
     assert type(error_from_code(CsErrorCode.TRY_AGAIN)) is votequorum_ipc.TryAgain
 
 
-def test_message_error_includes_field_name() -> None:
+def test_malformed_field_is_named_in_error() -> None:
     error = MessageError("too long", field="getinfo response.size")
     assert (error.field, str(error)) == ("getinfo response.size", "getinfo response.size: too long")
     assert not error.is_answer

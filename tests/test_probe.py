@@ -62,7 +62,7 @@ async def test_v2_daemon_gets_no_v3_requests(start_daemon):
             assert await cmap.get("totem.version") == 2
 
 
-async def test_old_reload_response_id_requires_v2(start_daemon, shm_daemon, monkeypatch):
+async def test_old_response_id_is_accepted_only_from_v2(start_daemon, shm_daemon, monkeypatch):
     """A reload response with id 15 is accepted from corosync 2, but not from corosync 3."""
 
     async def respond_with_id_15(*args, **kwargs):
@@ -85,7 +85,7 @@ async def test_version_is_that_of_connected_daemon(start_daemon, shm_daemon):
             assert (await cfg.node_status_get(1)).nodeid == 1
 
 
-async def test_existing_socket_does_not_need_cmap(shm_daemon):
+async def test_connected_socket_needs_no_version_check(shm_daemon):
     """A client that is given a connected socket has no address at which to check the version."""
     async with Quorum.initialize(address=shm_daemon.connect("quorum")) as quorum:
         assert await quorum.getquorate()
@@ -100,7 +100,7 @@ with simulated_cluster_in_thread(nodes=3) as cluster:
 """
 
 
-def test_version_check_fits_in_small_dev_shm(host):
+def test_version_check_needs_little_shared_memory(host):
     """The check needs no more shared memory than `cluster_status` itself."""
     # This is enough for connections to quorum and votequorum, but not for a full-size one to cmap.
     script = 'mount -t tmpfs -o size=300k tmpfs /dev/shm && exec "$@"'
@@ -143,7 +143,7 @@ async def test_version_is_checked_once(shm_daemon, handshakes):
     assert handshakes == ["votequorum", "cmap"]
 
 
-def test_leaked_cfg_warns_once(shm_daemon):
+def test_unclosed_cfg_handle_warns_once(shm_daemon):
     with pytest.warns(ResourceWarning) as warnings, assert_no_leaks():
         blocking.Cfg.initialize()
     assert ["'cfg'" in str(warning.message) for warning in warnings] == [True]

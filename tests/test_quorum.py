@@ -40,7 +40,8 @@ async def test_dispatch_runs_callbacks_for_each_model(any_daemon, model, expecte
     assert events == expected
 
 
-async def test_version_check_closes_its_connection(any_daemon):
+async def test_initialize_leaves_one_connection_open(any_daemon):
+    """The temporary cmap connection for checking corosync's version must be closed."""
     async with Quorum.initialize():
         await eventually_async(lambda: len(any_daemon.connections()) == 1)
 

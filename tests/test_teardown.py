@@ -112,7 +112,7 @@ async def test_finalize_cleans_up_like_c_library(
 
 
 @pytest.mark.parametrize("backend_name", RUNNERS)
-def test_leak_is_freed_when_warnings_are_errors(
+def test_leaked_handle_is_freed_if_warning_raises(
     killable_daemon: Daemon, monkeypatch: pytest.MonkeyPatch, backend_name: str
 ) -> None:
     complaints: list[object] = []

@@ -72,7 +72,7 @@ async def test_iterating_before_trackstart_warns(shm_daemon: Daemon) -> None:
         await anext(handle.events())
 
 
-def test_blocking_warning_points_to_caller(simulated_corosync):
+def test_blocking_api_warning_has_callers_filename(simulated_corosync):
     with (
         blocking.Votequorum.initialize() as vq,
         pytest.warns(UserWarning, match="no event") as warned,
@@ -114,7 +114,7 @@ async def test_wrong_callback_signature_is_explained(simulated_corosync):
 
 
 @all_backends()
-async def test_past_deadline_error_suggests_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_error_for_past_deadline_suggests_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     """A deadline in the past was probably meant as a duration."""
 
     async def busy() -> None:

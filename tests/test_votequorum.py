@@ -234,7 +234,7 @@ def test_stop_iteration_in_callback_propagates(any_shm_daemon):
             vq.dispatch(DispatchFlags.ALL)
 
 
-def test_blocking_callback_may_return_task(any_shm_daemon):
+def test_callback_may_return_an_asyncio_task(any_shm_daemon):
     """A program that dispatches from its event loop may hand each event to a task."""
 
     async def main():
@@ -289,7 +289,7 @@ def test_timeout_messages_describe_failed_call():
         assert "usable" not in str(raised.value)
 
 
-async def test_sync_with_statement_raises_type_error(any_shm_daemon):
+async def test_async_client_requires_async_with(any_shm_daemon):
     """The message suggests the blocking client or `async with`."""
     with pytest.raises(TypeError, match=r"votequorum_ipc\.blocking"), Votequorum.initialize():
         pass

@@ -115,7 +115,7 @@ def test_ring_semaphore_is_aligned() -> None:
     assert offset_of(RING_HEADER, "posted_sem") % 8 == 0
 
 
-def test_unknown_node_state_keeps_value() -> None:
+def test_node_state_accepts_unknown_value() -> None:
     state = NodeState(0)
     assert (state, state.name, state.value) == (0, "UNKNOWN_0", 0)
     assert NodeState(7) == NodeState(7)

@@ -121,7 +121,7 @@ async def test_error_codes_match_libvotequorum(both: tuple[Votequorum, CVotequor
 
 
 @all_backends()
-async def test_vote_changes_visible_to_c_client(
+async def test_c_client_sees_changed_votes(
     both: tuple[Votequorum, CVotequorum],
 ) -> None:
     ours, theirs = both

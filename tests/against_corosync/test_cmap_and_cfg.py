@@ -348,7 +348,7 @@ SCENARIOS: dict[str, Scenario] = {
 
 @each_transport
 @pytest.mark.parametrize("name", SCENARIOS)
-async def test_scenario_matches_corosync(
+async def test_simulator_results_match_corosync(
     start_daemon: StartDaemon, host: Host, name: str, transport: Literal["shm", "socket"]
 ) -> None:
     story = SCENARIOS[name]

@@ -166,7 +166,7 @@ def moves(before: StoryStep, after: StoryStep) -> bool:
     return split and any(sum(bool(side & group) for side in old) > 1 for group in new)
 
 
-def test_split_brain_reproduces(case: Case, replay: Replay) -> None:
+def test_predicted_split_brain_occurs_in_corosync(case: Case, replay: Replay) -> None:
     report = check(case.config, device=case.device, bounds=Bounds(faults=case.faults))
     (verdict,) = [one for one in report.verdicts if one.name == "split brain"]
     first, *steps = collapse_starts(verdict.stories[0])

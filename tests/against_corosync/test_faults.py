@@ -130,7 +130,7 @@ async def test_paused_node_is_dropped_until_resumed(open_subject):
     assert completed == [1]
 
 
-async def test_isolated_node_quorate_until_timeout(open_subject):
+async def test_isolated_node_is_quorate_until_timeout(open_subject):
     async with open_subject(THREE) as subject, await tracking(subject, 1) as isolated:
         async with await subject.open(Cmap, 1) as cmap:
             token = await cmap.get("runtime.config.totem.token") / 1000

@@ -150,7 +150,7 @@ def test_shm_directory_is_not_world_readable(shm_daemon: Daemon) -> None:
 # --- rings and their doorbell ---
 
 
-def test_c_client_truncates_ring_headers(shm_daemon: Daemon) -> None:
+def test_libqb_shrinks_two_ring_header_files(shm_daemon: Daemon) -> None:
     """Only the request ring's header, which holds the flow control word, keeps its size."""
     whole = int(RING_HEADER.sizeof())
     with RawConnection(shm_daemon) as bare:
@@ -277,7 +277,7 @@ def test_unread_events_are_counted_in_control_file(socket_daemon: Daemon) -> Non
         assert sent() == (0, 0, 0)
 
 
-def test_datagram_names_are_always_abstract(
+def test_datagram_sockets_use_abstract_names(
     start_daemon: StartDaemon,
 ) -> None:
     """The names are abstract even if filesystem sockets are forced."""
@@ -442,7 +442,7 @@ def test_cmap_keys_iterate_in_byte_order(start_daemon: StartDaemon) -> None:
 
 
 @pytest.mark.skipif(sys.byteorder == "big", reason="the value of a sem_t is its second word there")
-def test_sem_post_overflow_enables_flow_control() -> None:
+def test_semaphore_overflows_into_next_field() -> None:
     """sem_post() on a count of -1 overflows into the next word, the flow control level."""
     sent_and_level = ctypes.create_string_buffer(struct.pack("=ii", -1, 0), SEM_T_SIZE)
     assert ctypes.CDLL(None).sem_post(sent_and_level) == 0

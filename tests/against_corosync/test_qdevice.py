@@ -249,7 +249,7 @@ async def test_exclusive_vote_prevents_split_brain(pair: Cluster, tmp_path: Path
                 assert (await one.settled(1), await two.settled(2)) == (True, False)
 
 
-async def test_master_wins_is_set_and_cleared(pair: Cluster) -> None:
+async def test_master_wins_flag_is_set_and_cleared(pair: Cluster) -> None:
     key = "runtime.votequorum.qdevice_master_wins"
     with pair[1].namespace():
         cmap = await Cmap.initialize()
@@ -261,7 +261,7 @@ async def test_master_wins_is_set_and_cleared(pair: Cluster) -> None:
         assert await cmap.get(key) == 0
 
 
-async def test_master_wins_makes_minority_quorate(start_cluster: StartCluster) -> None:
+async def test_master_wins_flag_makes_minority_quorate(start_cluster: StartCluster) -> None:
     """Without master_wins, one node and the device have two of four votes, and quorum is three."""
     three = start_cluster(Config(nodes=three_nodes(), device=Device(model="votequorum-ipc", votes=1)))
     async with watch(*three) as (one, two, _), devices(three[1], vote=lambda _: yes, master_wins=True):
@@ -339,7 +339,7 @@ async def test_device_stays_alive_when_voting_no(single: Daemon) -> None:
     assert log_times(single, "lost contact") == []
 
 
-async def test_leave_registered_option_keeps_the_vote(single: Daemon) -> None:
+async def test_vote_can_be_kept_after_cancellation(single: Daemon) -> None:
     """Cancellation withdraws the vote, unless `leave_registered` is set."""
     async with watch(single) as (one,):
         async with devices(single, vote=lambda _: yes):
@@ -619,7 +619,7 @@ def load(node: Daemon, config: Config) -> None:
 
 @pytest.mark.parametrize("setting", LOADED_LATER)
 @pytest.mark.usefixtures("long_cmap_timeout")
-async def test_access_error_shows_conflicting_setting(start_daemon: StartDaemon, setting: str) -> None:
+async def test_error_message_names_conflicting_setting(start_daemon: StartDaemon, setting: str) -> None:
     nodes = (Node(1), Node(2))
     votes = None if setting == "device.votes must be set" else 1
     node = start_daemon(Config(nodes=nodes, quorum=LOADED_LATER[setting]))
@@ -631,7 +631,7 @@ async def test_access_error_shows_conflicting_setting(start_daemon: StartDaemon,
 
 
 @pytest.mark.usefixtures("long_cmap_timeout")
-async def test_device_ignores_conflicts_added_by_reload(
+async def test_device_can_vote_after_conflicting_reload(
     start_daemon: StartDaemon,
 ) -> None:
     """votequorum reads these modes only when it starts."""
@@ -655,7 +655,7 @@ async def test_conflicting_option_prevents_startup(start_daemon: StartDaemon, mo
         start_daemon(Config(nodes=(Node(1), Node(2)), quorum={mode: 1}, device=device(TIMEOUT)))
 
 
-async def test_tie_breaker_is_disabled_with_odd_votes(
+async def test_odd_vote_total_disables_tie_breaker(
     start_daemon: StartDaemon,
 ) -> None:
     """With an odd number of votes, corosync disables auto_tie_breaker and accepts the device."""
@@ -683,7 +683,7 @@ async def test_any_nonzero_value_casts_the_vote(single: Daemon, number: int) -> 
 
 
 @pytest.mark.parametrize("number", [-1, 2**32])
-async def test_cast_vote_must_be_uint32(single: Daemon, number: int) -> None:
+async def test_out_of_range_vote_is_rejected(single: Daemon, number: int) -> None:
     with single.namespace():
         async with await Votequorum.initialize() as handle:
             with pytest.raises(InvalidParam, match="cast_vote must be a uint32"):

@@ -60,7 +60,7 @@ def output_of(program: str, daemon: Daemon) -> str:
     return subprocess.run(command, check=True, capture_output=True, text=True, cwd=ROOT).stdout
 
 
-def test_script_imports_no_event_loop(daemon: Daemon) -> None:
+def test_blocking_clients_import_no_event_loop(daemon: Daemon) -> None:
     program = f"""{WATCH_IMPORTS}
 from votequorum_ipc.blocking import Cfg, Cmap, Quorum, Votequorum
 
@@ -134,7 +134,7 @@ def test_connect_timeout_leaks_nothing(any_daemon: AnyDaemon) -> None:
             initialize(timeout=0.01)
 
 
-def test_one_handle_per_thread(any_daemon: AnyDaemon) -> None:
+def test_threads_can_each_use_their_own_handle(any_daemon: AnyDaemon) -> None:
     def read_back(key: str) -> list[object]:
         with Cmap.initialize() as cmap:
             cmap.set(key, key)
@@ -148,7 +148,8 @@ def test_one_handle_per_thread(any_daemon: AnyDaemon) -> None:
         assert list(pool.map(read_back, keys)) == [[key] * 200 for key in keys]
 
 
-def test_signal_handler_reentry_raises_busy(vq: Votequorum, any_daemon: AnyDaemon) -> None:
+def test_reentrant_call_raises_busy(vq: Votequorum, any_daemon: AnyDaemon) -> None:
+    """A signal handler calls the handle while another call on that handle is waiting."""
     with (
         any_daemon.frozen(),
         signal_while_waiting(vq, vq.getinfo),
@@ -157,7 +158,7 @@ def test_signal_handler_reentry_raises_busy(vq: Votequorum, any_daemon: AnyDaemo
         vq.getinfo(timeout=DEADLINE)
 
 
-def test_timeout_in_signal_handler_is_independent(vq: Votequorum, blocking_clock: BlockingClock) -> None:
+def test_call_in_signal_handler_has_own_timeout(vq: Votequorum, blocking_clock: BlockingClock) -> None:
     """The handler uses another handle after the deadline of the interrupted call has passed."""
     answers: list[object] = []
 
@@ -171,7 +172,7 @@ def test_timeout_in_signal_handler_is_independent(vq: Votequorum, blocking_clock
     assert answers == [1]
 
 
-def test_timeout_in_callback_is_independent(any_daemon: AnyDaemon, blocking_clock: BlockingClock) -> None:
+def test_call_in_callback_has_own_timeout(any_daemon: AnyDaemon, blocking_clock: BlockingClock) -> None:
     """A call inside a callback does not inherit the deadline of `dispatch`."""
     answers: list[object] = []
 

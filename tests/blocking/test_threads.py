@@ -191,7 +191,7 @@ def test_backend_lock_is_fifo(pool):
 
 
 @pytest.mark.parametrize("cause", ["event", "interrupt", "close"])
-def test_another_thread_can_wake_wait_for_any(pool, cause):
+def test_waiting_thread_is_woken_by_another_thread(pool, cause):
     lock = RunLock()
 
     async def create_event():

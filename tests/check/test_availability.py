@@ -75,7 +75,7 @@ def test_site_failure_takes_nodes_down() -> None:
     assert found.probability == pytest.approx(1 - DOWN)
 
 
-def test_two_node_link_failure_is_split_brain() -> None:
+def test_link_failure_can_cause_split_brain() -> None:
     found = availability(ClusterConfig.of(2, two_node=True), FailureProbabilities(link=DOWN))
     assert found.split_brain == pytest.approx(1 - (1 - DOWN) ** 2)
     assert found.probability == pytest.approx((1 - DOWN) ** 2)
@@ -92,7 +92,7 @@ def test_isolated_majority_site_keeps_quorum() -> None:
     assert found.probability == pytest.approx(1)
 
 
-def test_curve_keeps_per_node_probabilities() -> None:
+def test_per_node_probability_overrides_default() -> None:
     """Only the default probability of a node failure varies along the curve."""
     estimate = Estimate(ClusterConfig.of(3), FailureProbabilities(node=0.5, nodes={3: 1.0}))
     assert estimate.at_node_probability(DOWN).probability == pytest.approx((1 - DOWN) ** 2)
@@ -102,7 +102,7 @@ def test_unavailability_from_mtbf_and_mttr() -> None:
     assert unavailability(96, 4) == pytest.approx(0.04)
 
 
-def test_sampling_reports_error_estimate(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_sampled_result_has_an_error_estimate(monkeypatch: pytest.MonkeyPatch) -> None:
     """The estimate falls back to sampling when there are too many situations to enumerate."""
     config, chances = ClusterConfig.of(5), FailureProbabilities(node=0.4, link=0.1)
     exact = availability(config, chances)

@@ -34,7 +34,7 @@ from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
         (conf(3) + "logging {\n    to_syslog: no\n}\n", []),
     ],
 )
-def test_only_relevant_differences_reported(other: str, what: list[str]) -> None:
+def test_only_relevant_differences_are_reported(other: str, what: list[str]) -> None:
     files = {"a": parse_corosync_conf(conf(3)), "b": parse_corosync_conf(other)}
     assert [one.subject for one in differences(files)] == what
 

@@ -42,7 +42,7 @@ def test_two_node_option_allows_split_brain() -> None:
     assert events(one) == ["the network splits: 1 | 2"]
 
 
-def test_two_node_with_three_nodes_warns() -> None:
+def test_two_node_option_warns_with_3_nodes() -> None:
     report = check(ClusterConfig.of(3, two_node=True))
     assert any("two_node is meant for two nodes" in sentence for sentence in report.in_words)
     assert verdict(report, "split brain").outcome is Reachability.HAPPENS
@@ -195,7 +195,7 @@ def test_changing_a_quorum_rule_changes_the_report(name: str, monkeypatch: pytes
 
 
 @pytest.mark.parametrize("nodes", [8, pytest.param(16, marks=pytest.mark.thorough)])
-def test_node_sets_are_minimal_with_tie_breaker(nodes: int) -> None:
+def test_smallest_failure_sets_are_found(nodes: int) -> None:
     """The minimal node sets are found even though the tie breaker makes node ids significant."""
     config = ClusterConfig.of(nodes, auto_tie_breaker=LOWEST)
     report = check(config, bounds=Bounds(states=1))
@@ -203,7 +203,7 @@ def test_node_sets_are_minimal_with_tie_breaker(nodes: int) -> None:
     assert {failure.size for failure in report.fatal_sets} == {nodes // 2, nodes // 2 + 1}
 
 
-def test_cold_start_is_undecided_at_search_limit(
+def test_incomplete_search_gives_no_verdict(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """With too many uneven node sets to try, the verdict is undecided instead of impossible."""
@@ -214,7 +214,7 @@ def test_cold_start_is_undecided_at_search_limit(
 
 
 @pytest.mark.parametrize("options", [{}, {"auto_tie_breaker": LOWEST, "wait_for_all": True}])
-def test_operator_can_cause_split_brain(options: dict[str, Any]) -> None:
+def test_admin_commands_can_cause_split_brain(options: dict[str, Any]) -> None:
     report = check(ClusterConfig.of(3, **options), operator=True, bounds=Bounds(faults=1, states=100))
     assert verdict(report, "split brain").outcome is Reachability.HAPPENS
 
@@ -228,7 +228,7 @@ def test_operator_can_cause_split_brain(options: dict[str, Any]) -> None:
         ({"wait_for_all": True}, "flapping"),
     ],
 )
-def test_forty_nodes_need_no_search(options: dict[str, Any], name: str) -> None:
+def test_large_cluster_is_checked_without_search(options: dict[str, Any], name: str) -> None:
     config = ClusterConfig.of(40, **options)
     report = check(config, bounds=Bounds(states=10))
     one = verdict(report, name)

@@ -196,7 +196,7 @@ def test_each_step_reports_failure_tolerance(old, new, survives):
         ((2, 3, 4), ["stop corosync on node 1", "stop corosync on node 2", "stop corosync on node 3"]),
     ],
 )
-def test_node_stops_before_id_change(ids, order):
+def test_node_is_stopped_before_its_id_changes(ids, order):
     new = conf(3)
     for machine, nodeid in enumerate(ids, 1):
         new = new.replace(f"nodeid: {machine}\n", f"nodeid: new {nodeid}\n")

@@ -155,7 +155,7 @@ def test_proofs_agree_with_search(name: str) -> None:
         ),
     ],
 )
-def test_proof_does_not_cite_nonexistent_votes(config, device, reason):
+def test_proof_explains_why_no_split_brain_occurs(config, device, reason):
     """A proof must not state that a partition needs more votes than exist."""
     text = ruled_out(HealthyCluster(config, device))["split brain"]
     assert text.startswith(reason)
@@ -171,7 +171,7 @@ def test_replay_detects_wrong_counterexample() -> None:
 
 
 @each_config
-def test_random_walks_stay_in_known_states(name: str) -> None:
+def test_search_finds_all_randomly_reached_states(name: str) -> None:
     search = searched(name)
     successors, chance = search.successors, random.Random(name)
     identity = successors.symmetry.identity

@@ -75,7 +75,7 @@ def test_two_equal_sites_need_third_site() -> None:
     }
 
 
-def test_suggestion_describes_device_outage() -> None:
+def test_effect_of_device_outage_is_explained() -> None:
     """The costs state how many node failures the cluster survives while the device is down."""
     device = next(
         one for one in found(REQUIREMENTS["one of two sites"]) if one.name == "quorum device, ffsplit"

@@ -76,7 +76,7 @@ def test_invalid_address_is_usage_error(words: list[str], address: str) -> None:
     assert f"must be 1 to 107 bytes long and must not contain NUL, got {shown!r}" in result.output
 
 
-def test_killed_daemon_error_message(start_daemon: StartDaemon) -> None:
+def test_killed_daemon_is_reported_as_not_running(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config())
     daemon.kill()
     result = votequorum_ipc(daemon, "status")

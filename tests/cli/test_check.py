@@ -254,7 +254,7 @@ def test_replay_needs_counterexample(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("accepted", "code"), [("split brain", 0), ("flapping", 2)])
-def test_accepted_violation_exits_0(accepted: str, code: int, tmp_path: Path) -> None:
+def test_accept_option_makes_exit_status_0(accepted: str, code: int, tmp_path: Path) -> None:
     """--accept only applies to the property that it names."""
     file = write(tmp_path, conf(2, "two_node: 1"))
     result = run("--no-remedies", "--faults", "2", "--accept", accepted, file)
@@ -279,7 +279,7 @@ def test_parallel_output_matches_serial(tmp_path: Path) -> None:
     assert alone == shared
 
 
-def test_suggest_option_lists_nodes_in_json() -> None:
+def test_suggested_config_json_has_node_ids() -> None:
     result = run("--suggest", "any-node", "--nodes", "3", "--seconds", "0.1", "--json")
     assert json.loads(result.stdout)["nodes"] == [1, 2, 3]
 

@@ -54,7 +54,8 @@ def test_output_fits_80_columns(output: str) -> None:
     assert [line for line in output.splitlines()[:-1] if len(line) > 80] == []
 
 
-def test_ascii_terminal_gets_no_escapes() -> None:
+def test_output_falls_back_to_ascii() -> None:
+    """Symbols are replaced with ASCII characters, not with Unicode escape sequences."""
     environment = {**ENVIRONMENT, "PYTHONIOENCODING": "ascii"}
     output = subprocess.check_output([*COMMAND, "demo", "--pace", "0"], env=environment, timeout=DEADLINE)
     assert b"# + .   2 of 3 votes" in output

@@ -73,7 +73,8 @@ async def test_no_spare_votes_is_warning() -> None:
     assert strict.returncode == 2
 
 
-async def test_off_option_excludes_node_from_check() -> None:
+async def test_nodes_can_be_excluded_from_check() -> None:
+    """A node that is named with `--off` is not reported as missing."""
     async with simulated_cluster(nodes=5) as cluster:
         cluster.kill(4, 5)
         one, both = [
@@ -105,7 +106,7 @@ async def test_empty_node_name_excludes_no_node() -> None:
     assert "; missing: " in result.stdout
 
 
-async def test_connected_nonmember_is_warning() -> None:
+async def test_warns_if_reachable_node_is_not_a_member() -> None:
     async with simulated_cluster(nodes=3) as cluster, Observer(cluster.address(1)) as observer:
         overview = await observer.read()
     assert overview.status
@@ -155,7 +156,7 @@ async def test_relying_on_device_vote_is_warning(nodes: int, device_votes: int, 
     assert " margin=0;1:;;0 " in result.stdout
 
 
-def test_relying_on_real_device_is_warning(start_daemon: StartDaemon) -> None:
+def test_warns_if_real_daemon_needs_device_vote(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(device=Device(votes=1, timeout=100_000)))
     with daemon.namespace(), CVotequorum() as votequorum:
         ring = status(daemon)["ring_id"]
@@ -167,7 +168,7 @@ def test_relying_on_real_device_is_warning(start_daemon: StartDaemon) -> None:
     assert "quorate with 2 of 2 votes; quorum depends on the quorum device |" in result.stdout
 
 
-async def test_single_node_not_needing_device_is_ok() -> None:
+async def test_single_node_with_spare_device_vote_is_ok() -> None:
     config = ClusterConfig(nodes=(NodeConfig(1, 2),), device=DeviceConfig(votes=1))
     async with simulated_cluster(config=config) as cluster:
         cluster.qdevice(1)
@@ -176,7 +177,8 @@ async def test_single_node_not_needing_device_is_ok() -> None:
     assert "margin=" not in result.stdout
 
 
-def test_missing_metric_with_threshold_is_unknown() -> None:
+def test_state_is_unknown_if_metric_is_missing() -> None:
+    """A missing metric only affects the state if it has a threshold."""
     assert _figure_state(None, "20", "") is HealthState.UNKNOWN
     assert _figure_state(None, "", "20") is HealthState.UNKNOWN
     assert _figure_state(None, "", "") is HealthState.OK

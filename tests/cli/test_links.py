@@ -79,7 +79,7 @@ def test_links_match_cfgtool_and_cmapctl(start_cluster: StartCluster) -> None:
         assert 0 < link["latency_ave"] <= link["latency_max"] <= int(counted[prefix + "latency_max"])
 
 
-def test_down_link_exits_2(
+def test_exit_status_is_2_if_a_link_is_down(
     start_cluster: StartCluster,
 ) -> None:
     """The node is still a member through its other link."""
@@ -179,7 +179,7 @@ def link(node_id: int, connected: bool, statistics: LinkStatistics | None = None
     return Link(node_id, 0, LinkStatus(True, connected, False, 0, "192.0.2.1", "192.0.2.2"), statistics)
 
 
-def test_unknown_statistics_show_placeholder() -> None:
+def test_unknown_values_print_as_question_marks() -> None:
     assert tables.link_figures(link(2, True)) == ("?", "?", "?", "?")
     silent = LinkStatistics(0, 0, 1, 0, 4, 1, 0)
     assert tables.link_figures(link(2, True, silent)) == ("?", "?", "1", "3")

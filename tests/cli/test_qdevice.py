@@ -75,7 +75,7 @@ def shell(tmp_path: Path) -> Iterator[Shell]:
         yield Shell(cluster, tmp_path / "state")
 
 
-def test_device_votes_while_commands_succeed(shell: Shell, tmp_path: Path) -> None:
+def test_vote_is_cast_only_if_commands_succeed(shell: Shell, tmp_path: Path) -> None:
     flag = tmp_path / "flag"
     flag.touch()
     commands = ["--exec", f"test -e {flag}", "--exec", "true", "--interval", "0.05"]
@@ -275,7 +275,7 @@ def test_closed_stdout_does_not_prevent_voting(shell: Shell) -> None:
             process.kill()
 
 
-def test_failed_vote_withdrawal_exits_1(shell: Shell) -> None:
+def test_exits_1_if_vote_cannot_be_withdrawn(shell: Shell) -> None:
     """The failure is reported both in the JSON output and on stderr."""
     with shell.device("--exec", "true", "--json") as process:
         line(process)

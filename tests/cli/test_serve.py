@@ -431,7 +431,8 @@ def test_keeps_running_after_stdin_eof(served: Served, prefix: str) -> None:
     assert served.process.poll() is None
 
 
-def test_second_instance_needs_own_prefix(served: Served, tmp_path: Path, prefix: str) -> None:
+def test_duplicate_socket_prefix_is_rejected(served: Served, tmp_path: Path, prefix: str) -> None:
+    """A second instance can run only with a different `--prefix`."""
     (tmp_path / "other").mkdir()
     with Served(tmp_path / "other", "--nodes", "1", "--prefix", f"{prefix}-b"):
         assert len(status(prefix)["members"]) == 3

@@ -89,7 +89,7 @@ def test_partition_matches_quorumtool(cluster3: Cluster) -> None:
         ((Node(1, votes=5),), {}, {"QUORATE"}),
     ],
 )
-def test_options_match_quorumtool(
+def test_quorum_flags_match_quorumtool(
     start_daemon: StartDaemon, nodes: tuple[Node, ...], options: dict[str, int], flags: set[str]
 ) -> None:
     daemon = start_daemon(Config(nodes=nodes, quorum=options))
@@ -318,7 +318,7 @@ def test_status_is_partial_with_only_votequorum(start_daemon: StartDaemon, tmp_p
     assert ["Quorum", "provider:", "unknown"] in words(text)
 
 
-async def test_cluster_status_api(daemon: Daemon) -> None:
+async def test_cluster_status_describes_single_node(daemon: Daemon) -> None:
     cluster = await cluster_status()
     assert isinstance(cluster, ClusterStatus)
     assert (cluster.node_id, cluster.quorate, cluster.provider) == (1, True, "corosync_votequorum")

@@ -88,7 +88,7 @@ def test_missing_provider_warns() -> None:
     assert parse_corosync_conf(CONF).warnings == ()
 
 
-async def test_simulator_defaults_count_as_supported() -> None:
+async def test_simulated_settings_are_not_ignored() -> None:
     """A setting is not listed as ignored if the simulator uses the same value."""
     text = CONF.replace("version: 2", "version: 2\n transport: knet")
     assert parse_corosync_conf(text).ignored == ()
@@ -214,7 +214,7 @@ def test_wrong_encoding_is_reported(content: bytes, cause: str) -> None:
 
 
 @pytest.mark.parametrize("separator", ["\u2028", "\x85", "\f", "\v", "\x1c", "\r"])
-def test_only_newline_ends_comment(separator: str) -> None:
+def test_comment_ends_only_at_newline(separator: str) -> None:
     assert _same(with_options(f"# not yet:{separator}two_node: 1").encode())
 
 
@@ -271,7 +271,7 @@ def test_udpu_derives_node_ids_from_addresses() -> None:
     assert "derives a missing id from the node's IP address" in only_warning(named)
 
 
-def test_skipped_checks_are_listed() -> None:
+def test_unchecked_host_settings_are_listed() -> None:
     """The parser skips checks that depend on the host, such as whether a file or a user exists."""
     text = CONF.replace("version: 2", "version: 2\n secauth: on").replace("192.0.2.2", "second")
     conf = parse_corosync_conf(

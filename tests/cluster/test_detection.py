@@ -137,7 +137,7 @@ def test_device_timeout_fires_on_resume():
 
 
 @pytest.mark.parametrize("stop", ["kill", "leave"])
-def test_restart_clears_pause(stop):
+def test_restarted_node_is_no_longer_paused(stop):
     cluster = three()
     cluster.pause(1)
     getattr(cluster, stop)(1)

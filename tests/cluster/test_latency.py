@@ -49,7 +49,7 @@ def info(cluster: Cluster, at: int, about: int = 0) -> NodeInfo:
     return output.value
 
 
-def test_setvotes_reaches_peers_later() -> None:
+def test_setvotes_reaches_peers_after_a_delay() -> None:
     cluster = started(ClusterConfig.of(3), Latency(seed=1))
     cluster.request(client(cluster), SetVotes(2, 2))
     assert (info(cluster, 1, 2).node_votes, info(cluster, 2, 2).node_votes) == (2, 1)
@@ -104,7 +104,8 @@ def test_node_restarted_during_shutdown_rejoins() -> None:
     assert info(cluster, 1, 3).node_state == NodeState.MEMBER
 
 
-def test_sync_waits_for_multicasts() -> None:
+def test_quorum_changes_after_synchronization() -> None:
+    """Synchronization ends only when the delayed multicasts have been delivered."""
     cluster = started(ClusterConfig.of(3), Latency(seed=1))
     cluster.partition({1}, {2, 3})
     assert cluster.is_synchronising(1)

@@ -108,7 +108,10 @@ def test_model_is_deterministic(config: ClusterConfig, script: list[tuple[str, o
 
 
 @given(four_nodes, inputs)
-def test_one_immediate_response_per_request(config: ClusterConfig, script: list[tuple[str, object]]) -> None:
+def test_each_request_gets_exactly_one_response(
+    config: ClusterConfig, script: list[tuple[str, object]]
+) -> None:
+    """The response is immediate: it is among the outputs of the request itself."""
     for (cluster, outputs), (word, what) in zip(play(config, script), script, strict=True):
         if word == "request" and isinstance(what, tuple) and what[0] in cluster.nodes:
             assert [output.request for _, output in outputs if isinstance(output, Response)] == [what[1]]
@@ -176,7 +179,8 @@ def test_at_most_one_quorate_partition(nodes: int, data: st.DataObject) -> None:
 
 
 @given(configs().filter(starts))
-def test_valid_config_forms_membership(config: ClusterConfig) -> None:
+def test_cluster_starts_with_any_valid_config(config: ClusterConfig) -> None:
+    """All nodes become members, and the first node responds to quorum requests."""
     cluster = Cluster(config)
     first = config.nodeids[0]
     cluster.up(*config.nodeids)

@@ -77,7 +77,7 @@ def test_registering_same_name_twice_succeeds() -> None:
     assert error(cluster, 1, QdeviceRegister(DEVICE)) is CsErrorCode.OK
 
 
-def test_register_second_name_is_rejected() -> None:
+def test_second_device_name_is_rejected() -> None:
     cluster = pair()
     register(cluster, 1)
     for nodeid in (1, 2):
@@ -100,7 +100,7 @@ def test_poll_adds_vote_on_own_node_only() -> None:
     assert (info(cluster, 1).total_votes, info(cluster, 2).total_votes) == (3, 2)
 
 
-def test_removed_device_still_counts_in_two_node() -> None:
+def test_removed_device_affects_two_node_quorum() -> None:
     """On the node where it votes, the removed device still counts as a third member."""
     cluster = pair()
     live_device(cluster, 1)
@@ -273,7 +273,7 @@ def test_sync_delays_whole_partition() -> None:
     assert [type(event) for event in done] == [QuorumNotification]
 
 
-def test_sync_timeout_drops_device() -> None:
+def test_device_is_dead_after_sync_timeout() -> None:
     cluster = pair()
     live_device(cluster, 1)
     cluster.kill(2)
@@ -343,7 +343,7 @@ def device_votes(cluster: Cluster) -> list[int]:
     return [info(cluster, nodeid).qdevice_votes for nodeid in cluster.nodes]
 
 
-def test_higher_device_votes_win_after_merge() -> None:
+def test_merge_keeps_higher_device_vote_count() -> None:
     assert device_votes(split_and_set(1, to=2)) == [2, 2, 2, 2, 2]
 
 
@@ -352,7 +352,7 @@ def test_rejoining_node_restores_old_votes() -> None:
     assert device_votes(split_and_set(2, to=1)) == [2, 2, 2, 2, 2]
 
 
-def test_only_inquorate_node_lowers_device_votes() -> None:
+def test_device_votes_decrease_only_if_inquorate() -> None:
     """The device's votes decrease only on an inquorate node that hears from a quorate node.
 
     Node 1 announces the old, higher votes, and quorate nodes always accept an increase.

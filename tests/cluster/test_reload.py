@@ -62,7 +62,8 @@ def test_disabling_two_node_clears_wait_for_all() -> None:
     assert value(cluster, "wait_for_all_status") == 0
 
 
-def test_disabled_device_can_only_unregister() -> None:
+def test_disabled_device_can_still_unregister() -> None:
+    """After a reload disables the device, `qdevice_master_wins` is refused."""
     cluster = cluster_of(2, device=DeviceConfig(votes=1))
     live_device(cluster, 1)
     cluster.reload(replace(cluster.config, expected_votes=2))
@@ -83,7 +84,7 @@ def test_setvotes_is_allowed_with_two_node() -> None:
     assert (info(cluster, 1, of=2).node_votes, info(cluster, 1).total_votes) == (2, 3)
 
 
-def test_disconnect_drops_only_its_own_responses() -> None:
+def test_disconnect_does_not_affect_other_clients() -> None:
     """Responses that are deferred during synchronization still reach the remaining client."""
     cluster = cluster_of(2, device=DeviceConfig(votes=1))
     device = live_device(cluster, 1)

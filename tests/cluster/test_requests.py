@@ -122,7 +122,8 @@ def test_setexpected_cannot_cause_quorum_loss() -> None:
     assert error(cluster_of(3), 1, SetExpected(6)) is CsErrorCode.INVALID_PARAM
 
 
-def test_inquorate_node_can_raise_expected_votes() -> None:
+def test_inquorate_node_accepts_setexpected() -> None:
+    """An inquorate node can increase the expected votes."""
     cluster = cluster_of(3)
     cluster.kill(2, 3)
     assert error(cluster, 1, SetExpected(9)) is CsErrorCode.OK
@@ -195,7 +196,7 @@ def test_changes_only_flag_omits_initial_state() -> None:
     assert cluster.request(conn, request) == [(conn, Response(request))]
 
 
-def test_current_flag_does_not_track_changes() -> None:
+def test_track_current_flag_does_not_subscribe() -> None:
     cluster = cluster_of(2)
     client = tracker(cluster, 1, flags=TrackFlags.CURRENT)
     assert sent_to(client, cluster.kill(2)) == []
@@ -425,7 +426,7 @@ def test_token_loss_forms_new_ring() -> None:
     assert (cluster.node(1).ring_id, cluster.node(1).members) == (RingId(1, 13), (1, 2, 3))
 
 
-def test_partition_keeps_remaining_nodes_together() -> None:
+def test_unlisted_nodes_form_one_partition() -> None:
     cluster = cluster_of(4)
     cluster.partition({2})
     assert cluster.partitions() == [(1, 3, 4), (2,)]
@@ -485,7 +486,8 @@ def test_lowest_node_id_is_unset_without_quorum() -> None:
     assert "lowest_node_id" not in runtime(cluster, 1)
 
 
-def test_wait_for_all_status_is_1_until_all_join() -> None:
+def test_wait_for_all_status_is_cleared() -> None:
+    """The cmap key is 1 until all nodes have joined, and 0 afterwards."""
     cluster = Cluster(ClusterConfig.of(2, two_node=True))
     cluster.up(1)
     assert runtime(cluster, 1)["wait_for_all_status"] == RuntimeValue(ValueType.UINT8, 1)

@@ -36,7 +36,7 @@ def test_votes_are_weighted() -> None:
     assert quorate(cluster) == {1}
 
 
-def test_heal_restores_quorum() -> None:
+def test_quorum_returns_when_partition_ends() -> None:
     cluster = cluster_of(3)
     cluster.partition({1}, {2}, {3})
     cluster.heal()
@@ -123,7 +123,7 @@ def test_wait_for_all_keeps_quorum_if_a_node_dies() -> None:
     assert quorate(cluster) == {1, 2}
 
 
-def test_wait_for_all_applies_after_quorum_loss() -> None:
+def test_wait_for_all_restarts_after_quorum_loss() -> None:
     cluster = cluster_of(5, wait_for_all=True)
     cluster.partition({1, 2}, {3, 4, 5})
     cluster.kill(5)
@@ -139,7 +139,7 @@ def test_wait_for_all_ends_when_all_rejoin() -> None:
     assert quorate(cluster) == {1, 2, 3}
 
 
-def test_joining_quorate_nodes_skips_wait_for_all() -> None:
+def test_late_joiner_is_exempt_from_wait_for_all() -> None:
     """A node that joins a quorate partition need not wait for the missing nodes."""
     cluster = cluster_of(5, wait_for_all=True)
     cluster.kill(4, 5)
@@ -252,7 +252,8 @@ def test_tie_breaker_prefers_first_listed_node() -> None:
     assert quorate(cluster) == {1, 2}
 
 
-def test_tie_breaker_list_skips_down_node() -> None:
+def test_tie_breaker_falls_back_to_next_node() -> None:
+    """If the first listed node is down, the next listed node decides an even split."""
     cluster = cluster_of(4, auto_tie_breaker=(1, 3))
     cluster.kill(1)
     cluster.partition({2}, {3, 4})

@@ -249,7 +249,7 @@ async def test_only_votequorum_responds_while_syncing(pair: SimulatedCluster) ->
 # --- quorum ---
 
 
-async def test_quorum_events_depend_on_api_model(cluster: SimulatedCluster) -> None:
+async def test_quorum_v0_and_v1_get_different_events(cluster: SimulatedCluster) -> None:
     old, new = await cluster.connect_quorum(1, model=0), await cluster.connect_quorum(1, model=1)
     for quorum in (old, new):
         assert quorum.quorum_type is QuorumType.SET
@@ -306,7 +306,8 @@ async def test_cmap_rejects_unknown_track_flags(cluster: SimulatedCluster) -> No
 
 
 @pytest.mark.parametrize("value", [1, 7])
-async def test_cancel_wait_for_all_grants_quorum(transport: TransportName, value: int) -> None:
+async def test_wait_for_all_can_be_cancelled(transport: TransportName, value: int) -> None:
+    """Setting quorum.cancel_wait_for_all makes a waiting majority quorate."""
     from votequorum_ipc.ipc import connect
     from votequorum_ipc.wire import cmap as cmap_wire
 

@@ -116,7 +116,7 @@ async def test_link_status_reflects_partitions(
         assert (values["connected"], values["down_count"]) == (1, 2)
 
 
-async def test_heal_restores_redundant_link(
+async def test_heal_method_reconnects_a_failed_link(
     cluster: SimulatedCluster,
 ) -> None:
     cluster.link(1, 2, 1, connected=False)
@@ -124,7 +124,7 @@ async def test_heal_restores_redundant_link(
     assert await connected(cluster, 1, 2) == [True, True]
 
 
-async def test_latency_loss_and_mtu_statistics(cluster: SimulatedCluster) -> None:
+async def test_statistics_reflect_link_quality(cluster: SimulatedCluster) -> None:
     cluster.link(1, 2, 0, latency=0.2, loss=0.25, mtu=1200)
     cluster.advance(75)
     values = await link(cluster, 1, 2)

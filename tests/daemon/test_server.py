@@ -408,7 +408,7 @@ class Greeter(Service):
         client.notify(message(64, 7))
 
 
-async def test_event_on_connect_is_delivered(server: Server) -> None:
+async def test_connected_callback_can_send_an_event(server: Server) -> None:
     """libqb calls connection_created after sending the setup response."""
     server.listen(Greeter(), ADDRESS)
     async with await connect("greeter", address=ADDRESS) as connection:

@@ -175,7 +175,7 @@ def test_shell_example_starts_backup_when_quorate(served: Served) -> None:
     assert "starting the backup" in run(served.host, "sh", "-c", block("check-in-a-script", "sh")).stdout
 
 
-def test_alert_sends_mail_on_start_and_exit(served: Served, tmp_path: Path) -> None:
+def test_alert_example_sends_mail(served: Served, tmp_path: Path) -> None:
     """We replace `mail` with a fake that records the subject lines."""
     sent = tmp_path / "sent"
     os.mkfifo(sent)

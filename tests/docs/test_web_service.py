@@ -188,7 +188,7 @@ def test_health_endpoint_recovers_after_restart(start_daemon, tmp_path, program,
         pytest.param(SHARED_HANDLE, GEVENT, id="flask-gevent-shared-handle", marks=THOROUGH),
     ],
 )
-def test_blocking_clients_under_load(start_daemon, tmp_path, program, server, clients, requests):
+def test_synchronous_api_serves_many_requests(start_daemon, tmp_path, program, server, clients, requests):
     pytest.importorskip("fastapi" if program is HANDLE_PER_REQUEST else "flask")
     daemon = start_daemon(Config())
     load = Load()

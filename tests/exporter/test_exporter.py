@@ -329,7 +329,7 @@ def _write_until(number: signal.Signals, path: Path, address: str) -> None:
         assert process.wait(DEADLINE) == 0
 
 
-def test_address_without_a_service_exits_1() -> None:
+def test_address_must_include_service_name() -> None:
     """The address must contain `{service}` or end in a service name."""
     result = run_cli("exporter", "--address", "@leads-to-one-service")
     assert (result.returncode, result.stdout, result.stderr.count("\n")) == (1, "", 1)
@@ -362,7 +362,7 @@ def _fetch_metrics(address: str) -> str:
         return text_of(url)
 
 
-async def test_ring_errors_are_omitted_if_cfg_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_link_metric_is_omitted_without_cfg(monkeypatch: pytest.MonkeyPatch) -> None:
     """Without the cfg service, links must not be reported as healthy."""
 
     async def refuses(*_: object) -> NoReturn:

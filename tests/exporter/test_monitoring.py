@@ -156,7 +156,8 @@ def _run_outage_scenario(cluster: SimulatedCluster, directory: Path) -> dict[str
             }
 
 
-async def test_screenshot_metrics_include_outages(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_dashboard_sample_data_has_outages(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The data for the dashboard screenshot includes a loss of quorum and a corosync outage."""
     monkeypatch.setattr(day, "STEP", 3600)
     monkeypatch.setattr(day, "STEPS", 24)
     text = await day.sample_metrics()

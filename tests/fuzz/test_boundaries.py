@@ -30,7 +30,7 @@ def sent(attack_cases):
     return [step.data for steps in attack_cases for step in steps if isinstance(step, Send)]
 
 
-def test_lengths_favor_boundaries():
+def test_list_lengths_include_boundary_values():
     lists = sample(values_of(ListOf("n", c.Int8un, most=70)), 400)
     assert {15, 16, 17, 31, 32, 33, 63, 64, 65, 69, 70} <= set(map(len, lists))
 

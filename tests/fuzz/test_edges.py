@@ -52,7 +52,7 @@ LOCK = Target(
 
 
 @pytest.mark.parametrize("guided", [True, False])
-def test_only_coverage_guided_run_finds_bug(tmp_path: Path, guided: bool) -> None:
+def test_bug_is_found_only_with_coverage(tmp_path: Path, guided: bool) -> None:
     report = fuzz(LOCK, minutes=1, cases=1000, first_seed=1, directory=tmp_path, guided=guided)
     assert len(report.failures) == guided
     assert (tmp_path / "lock" / "guided").exists() == guided
@@ -70,7 +70,7 @@ def test_guided_fuzzing_starts_with_corpus(tmp_path: Path) -> None:
     assert tried == [b"first"]
 
 
-def test_guided_run_requires_coverage(tmp_path: Path) -> None:
+def test_guided_fuzzing_raises_without_coverage(tmp_path: Path) -> None:
     with pytest.raises(NoCoverage, match="set COROSYNC to an instrumented daemon"):
         fuzz(
             Target("plain", "", st.none(), lambda: contextlib.nullcontext(SimpleNamespace(check=print))),

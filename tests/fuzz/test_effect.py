@@ -76,7 +76,7 @@ def test_ring_fuzzer_finds_unchecked_length(monkeypatch: pytest.MonkeyPatch) -> 
     assert isinstance(failure_of(ring, seed=8), IndexError)
 
 
-def test_hostile_server_finds_client_crash(
+def test_client_fuzzer_finds_injected_crash(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The injected bug is a crash on an unsolicited response."""

@@ -105,7 +105,9 @@ def test_bad_cmap_length_exposes_daemon_heap(
     assert len(answer.value) == length
 
 
-def test_failure_includes_earlier_steps(start_daemon: StartDaemon, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_crash_report_includes_earlier_steps(
+    start_daemon: StartDaemon, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """A failure that depends on earlier cases must be reported with their steps."""
     monkeypatch.setattr(corosync, "TRIALS", 1)  # This bug doesn't depend on timing.
     session = Corosync(start_daemon(Config()))
@@ -159,7 +161,7 @@ def test_only_authorized_user_can_crash_daemon(
     eventually(lambda: daemon.alive == (not uids), otherwise=daemon.log_tail)
 
 
-def test_reproducers_need_no_hypothesis() -> None:
+def test_reproducer_does_not_import_hypothesis() -> None:
     code = (
         "import sys; sys.modules['hypothesis'] = None; "
         "from fuzz.findings.corosync_3_1_7 import missing_doorbell; print(len(missing_doorbell.STEPS))"

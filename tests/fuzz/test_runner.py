@@ -186,7 +186,7 @@ def test_known_failures_saved_in_corpus(tmp_path: Path) -> None:
     assert first_failure("another").endswith("CASE = 1000\n")
 
 
-def test_corosync_session_loads_known_failures(tmp_path: Path) -> None:
+def test_known_failures_are_loaded_from_file(tmp_path: Path) -> None:
     case = (Connect(0, "votequorum"), Send(0, b"", posts=0))
     features = sorted(signature(case))
     (tmp_path / FILE).write_text(json.dumps([features]))
@@ -197,7 +197,7 @@ def test_corosync_session_loads_known_failures(tmp_path: Path) -> None:
     assert session.unknown_part(case) != case
 
 
-def test_known_bug_is_avoided_with_two_clients(tmp_path: Path) -> None:
+def test_two_client_fuzzing_avoids_known_bugs(tmp_path: Path) -> None:
     connect = Connect(0, "votequorum")
     ask, stop = (Send(0, b"", about=f"votequorum {name} request") for name in ("getinfo", "trackstop"))
     (tmp_path / FILE).write_text(json.dumps([[ask.about, stop.about]]))
@@ -252,7 +252,7 @@ def test_deadline_interrupts_session_start(tmp_path: Path) -> None:
     assert (report.cases, report.failures) == (0, [])
 
 
-def test_swallowed_deadline_is_raised_again(
+def test_deadline_fires_again_if_suppressed(
     tmp_path: Path, deadline: clock.Deadline, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     class Deaf(Passing):
@@ -328,7 +328,7 @@ def test_concurrent_run_is_not_reported_as_crash(tmp_path: Path) -> None:
     assert not file.exists()
 
 
-def test_hanging_case_is_failure(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_hang_is_reported_as_failure(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     class Endless:
         def check(self, case: int) -> None:
             if case >= 100:

@@ -94,7 +94,7 @@ def test_almost_valid_frame_has_one_mutation(case: AlmostValid) -> None:
 
 
 @pytest.mark.thorough
-def test_all_mutation_kinds_generated() -> None:
+def test_every_kind_of_mutation_is_generated() -> None:
     told: set[Lie] = set()
 
     @settings(max_examples=1000, deadline=None, database=None)
@@ -204,12 +204,12 @@ def test_frames_convert_to_bytes(message: Frame | AlmostValid | bytes) -> None:
 
 @given(ring_lies() | ring_cuts() | control_lies())
 @some
-def test_shm_corruptions_fit_32_bits(lie: Any) -> None:
+def test_corrupt_shm_values_fit_in_32_bits(lie: Any) -> None:
     assert -(1 << 31) <= lie.value < 1 << 32
 
 
 @pytest.mark.thorough
-def test_shrinking_keeps_only_one_large_write() -> None:
+def test_ring_script_shrinks_to_one_large_write() -> None:
     script = shrunk(
         ring_scripts(),
         lambda script: any(isinstance(step, Write) and step.size > 24 for step in script.steps),
@@ -227,7 +227,7 @@ def test_ring_payload_has_no_repeated_words() -> None:
 
 
 @pytest.mark.thorough
-def test_shrinking_keeps_only_one_server_action() -> None:
+def test_server_script_shrinks_to_one_action() -> None:
     script = shrunk(server_scripts(), lambda script: any(isinstance(a, Damage) for a in script.actions), 1)
     assert len(script.actions) == 1
     assert script == ServerScript("shm", actions=script.actions)
@@ -249,7 +249,7 @@ def test_shutdown_requests_are_not_generated(steps: tuple[Step, ...]) -> None:
 
 @given(attacks(damage=False))
 @some
-def test_damage_false_generates_legal_steps(steps: tuple[Step, ...]) -> None:
+def test_steps_are_legal_if_damage_is_disabled(steps: tuple[Step, ...]) -> None:
     """Without damage, an attack does only what a libqb client can do."""
     sizes = {}
     for step in steps:
@@ -266,7 +266,7 @@ def test_damage_false_generates_legal_steps(steps: tuple[Step, ...]) -> None:
 
 @given(server_scripts(damage=False))
 @many
-def test_damage_false_keeps_framing_valid(script: ServerScript) -> None:
+def test_framing_is_valid_if_damage_is_disabled(script: ServerScript) -> None:
     assert (script.paths, script.cut) == (ServerScript().paths, None)
     for action in script.actions:
         if isinstance(action, Act):
@@ -278,13 +278,13 @@ def test_damage_false_keeps_framing_valid(script: ServerScript) -> None:
             assert len(data) == len(bytes(original)) == int.from_bytes(data[8:12], sys.byteorder)
 
 
-def test_shutdown_id_is_excluded_only_for_cfg() -> None:
+def test_kill_request_is_excluded_only_for_cfg() -> None:
     kill = Send(0, (2).to_bytes(4, sys.byteorder))
     assert without_excluded((Connect(0, "cfg"), kill)) == (Connect(0, "cfg"),)
     assert without_excluded((Connect(0, "cmap"), kill)) == (Connect(0, "cmap"), kill)
 
 
-def test_step_triggering_known_bug_is_dropped() -> None:
+def test_steps_that_hit_known_bugs_are_removed() -> None:
     """The step that completes a known combination of features is removed."""
     steps: tuple[Step, ...] = (
         Connect(0, "votequorum"),
@@ -299,7 +299,7 @@ def test_step_triggering_known_bug_is_dropped() -> None:
     assert known.unknown_part(steps) == (steps[0], steps[1], steps[4])
 
 
-def test_misdirected_request_is_labeled_by_id() -> None:
+def test_request_to_wrong_service_is_named_by_id() -> None:
     request = Send(0, b"\7\0\0\0", about="cmap track_add request")
     assert features([Connect(0, "cfg"), request])[1] == {"cfg request 7"}
     assert features([Connect(0, "cmap"), request])[1] == {"cmap track_add request"}
@@ -318,7 +318,7 @@ def test_generated_argument_names_are_valid(sequence: tuple[Call, ...]) -> None:
 
 @given(st.data())
 @some
-def test_fault_schedules_fit_any_cluster(data: st.DataObject) -> None:
+def test_generated_faults_are_valid_for_cluster(data: st.DataObject) -> None:
     config: ClusterConfig = data.draw(cluster_configs())
     assert starts(config)
     cluster = Cluster(config)
@@ -346,7 +346,7 @@ ANY: st.SearchStrategy[Any] = st.one_of(
 
 @given(ANY)
 @some
-def test_pretty_printed_case_round_trip(case: Any) -> None:
+def test_pretty_printed_case_can_be_evaluated(case: Any) -> None:
     printer = RepresentationPrinter(context=current_build_context())
     printer.pretty(case)
     assert eval(printer.getvalue(), vars(cases)) == case

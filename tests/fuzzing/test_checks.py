@@ -65,7 +65,8 @@ def info(**fields):
 
 @both_transports
 @pytest.mark.parametrize("last", [CONNECT, Close(0)])
-def test_crash_reported_after_disconnect(c_server, transport, last):
+def test_server_crash_is_reported(c_server, transport, last):
+    """The crash is reported whether the last step opens or closes a connection."""
     for _ in range(3):
         with pytest.raises(ProgramFailed, match="server was killed by SIGABRT"):
             check_server(
@@ -74,7 +75,8 @@ def test_crash_reported_after_disconnect(c_server, transport, last):
 
 
 @both_transports
-def test_server_sees_close_before_next_step(c_server, transport):
+def test_use_after_free_is_found_after_disconnect(c_server, transport):
+    """The server must process a disconnect before the next step is sent."""
     register = Send(0, votequorum.QDEVICE_REGISTER.encode(name="a"))
     unregister = Send(1, votequorum.QDEVICE_UNREGISTER.encode(name="a"))
     steps = (CONNECT, Connect(1, "votequorum"), register, Close(0), unregister)

@@ -27,7 +27,7 @@ def program(text: str) -> list[str]:
     return [sys.executable, "-IS", "-c", LISTEN + text + WAIT]
 
 
-def test_early_exit_reports_status() -> None:
+def test_raises_if_server_exits_at_startup() -> None:
     with (
         pytest.raises(RuntimeError, match="exited with status 3 before listening"),
         serving(program("sys.exit(3)\n"), f"@{NAME}"),

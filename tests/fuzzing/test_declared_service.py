@@ -189,7 +189,8 @@ def test_health_check_verifies_error_code(success_code, error, expected):
         assert re.match(expected, attack(address, steps, patience=30))
 
 
-def test_recorded_steps_use_declared_service():
+def test_recording_is_bound_to_custom_service():
+    """A recorded step names its service by a string, which must resolve to the declaration."""
     recorded = (Connect(0, "shop"), Send(0, STOP.encode(), about="recorded"))
     strategy = attacks(services=[shop], conversations=[recorded], damage=False)
     steps = first(strategy, lambda steps: steps[:2] == recorded)
@@ -197,14 +198,15 @@ def test_recorded_steps_use_declared_service():
     assert dataclasses.replace(steps[0], service="cmap").declaration is None
 
 
-def test_redeclared_service_keeps_health_check():
+def test_builtin_health_check_is_chosen_by_name():
+    """A custom declaration named "quorum" still gets the health check of the built-in service."""
     mine = wire.ServiceMessages("quorum")
     failure = Reply(Frame("quorum", "getquorate response", {"error": 12, "quorate": 0}))
     with hostile_server(ServerScript(actions=(failure,))) as address:
         assert attack(address, (Connect(0, mine),), patience=30).startswith("refused: ")
 
 
-def test_printed_case_refers_to_custom_service():
+def test_custom_service_is_printed_as_a_variable():
     step = eval(pretty(Connect(0, shop)), vars(cases) | {"shop": shop})
     assert (step.service, step.declaration) == ("shop", shop)
     assert pretty(Connect(0, wire.cmap.MESSAGES)) == "Connect(0, 'cmap')"

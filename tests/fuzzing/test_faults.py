@@ -63,7 +63,7 @@ def test_first_call_fails_after_early_disconnect(client, transport):
     assert "getinfo failed with 2" in output(client, fault, transport=transport)
 
 
-def test_early_disconnect_is_generated():
+def test_strategy_can_generate_early_disconnect():
     scripts = server_scripts("shm", services=["votequorum"], damage=False)
     fault = Fault("votequorum", "connection response", Act.ANSWER_LAST)
     assert first(scripts, lambda script: fault in script.faults)

@@ -15,7 +15,7 @@ GETQUORATE = Call(0, "quorum", "getquorate")
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-def test_script_is_restarted_for_each_client(transport: TransportName) -> None:
+def test_each_client_gets_the_scripted_replies(transport: TransportName) -> None:
     yes = Reply(Frame("quorum", "getquorate response", {"error": 1, "quorate": 1}))
     with hostile_server(ServerScript(transport, actions=(yes,))) as address:
         assert [answers(address, [GETQUORATE, GETQUORATE]) for _ in range(2)] == [[True, False]] * 2

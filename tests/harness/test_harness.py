@@ -128,7 +128,7 @@ def test_shared_cluster_is_reset_between_tests(cluster3: Cluster, request: pytes
     ] * 3
 
 
-def test_two_node_quorate_after_split(start_cluster: StartCluster) -> None:
+def test_two_node_option_keeps_both_halves_quorate(start_cluster: StartCluster) -> None:
     pair = start_cluster(Config(nodes=(Node(1), Node(2)), quorum={"two_node": 1, "wait_for_all": 0}))
     pair.isolate(2)
     pair.wait_agreed()
@@ -225,7 +225,7 @@ def test_namespace_restored_on_exception(real_corosync: None, start_daemon: Star
     assert namespace.current() == home
 
 
-def test_unnested_namespace_exit_raises(start_daemon: StartDaemon) -> None:
+def test_exiting_namespaces_out_of_order_raises(start_daemon: StartDaemon) -> None:
     home = namespace.current()
     one, two = (start_daemon(Config()).host.network.visit() for _ in range(2))
     one.__enter__()
@@ -297,7 +297,7 @@ def left_by(daemons: list[int]) -> list[Path]:
     return [path for pid in daemons for path in leftovers.SHARED_MEMORY.glob(f"*[-.]{pid}[-.]*")]
 
 
-def test_cleanup_keeps_files_of_reused_pid() -> None:
+def test_files_are_not_deleted_if_pid_was_reused() -> None:
     record = leftovers.SHARED_MEMORY / f"{leftovers.MARKER}.{os.getpid()}.1.{os.getpid()}.1"
     file = leftovers.SHARED_MEMORY / f"qb-{os.getpid()}-0-0-test"
     record.touch()

@@ -349,7 +349,7 @@ def test_wrong_backend_raises_bad_handle(server_thread: ServerThread, made: str,
 
 
 @pytest.mark.parametrize("backend_name", ["trio", "asyncio", "uvloop", "blocking"])
-def test_connection_reusable_in_next_loop(server_thread: ServerThread, backend_name: str) -> None:
+def test_connection_is_usable_in_new_event_loop(server_thread: ServerThread, backend_name: str) -> None:
     connections: list[Connection] = []
 
     async def make() -> None:
@@ -371,7 +371,7 @@ def test_connection_reusable_in_next_loop(server_thread: ServerThread, backend_n
     RUNNERS[backend_name](close)
 
 
-def test_trio_guest_mode_detected_as_trio(server_thread: ServerThread) -> None:
+def test_guest_mode_uses_trio_backend(server_thread: ServerThread) -> None:
     names: list[str] = []
 
     async def guest() -> None:
@@ -417,7 +417,7 @@ def test_blocking_backend_rejects_asyncio_sleep() -> None:
         blocking_backend.run_blocking(wrong())
 
 
-def test_timeout_interrupts_blocking_requests(server_thread: ServerThread) -> None:
+def test_timeout_interrupts_a_loop_of_requests(server_thread: ServerThread) -> None:
     """The timeout expires even if the server responds to every request immediately."""
 
     async def main() -> None:

@@ -237,7 +237,7 @@ async def test_cancelled_close_leaks_nothing(any_daemon, client):
             assert "closed" in repr(handle)
 
 
-async def test_cancelled_cfg_connect_leaks_nothing(any_daemon):
+async def test_cancelled_cfg_initialize_does_not_leak(any_daemon):
     """`Cfg.initialize` opens two connections."""
 
     async def connect():
@@ -248,7 +248,7 @@ async def test_cancelled_cfg_connect_leaks_nothing(any_daemon):
             await cancelled_at(pause, connect)
 
 
-async def test_cancelled_stats_connect_leaks_nothing(any_shm_daemon):
+async def test_cancelled_cmap_initialize_does_not_leak(any_shm_daemon):
     """`Cmap.initialize` makes two calls to select the statistics map."""
 
     async def connect():

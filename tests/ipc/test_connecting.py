@@ -15,7 +15,7 @@ from votequorum_ipc import BadHandle, Cfg, Cmap, Cpg, Library, NodelistNotificat
 
 @all_backends()
 @pytest.mark.parametrize("client", [Cfg, Cmap, Cpg, Quorum, Votequorum])
-async def test_async_with_opens_and_closes(client, simulated_cluster_in_thread):
+async def test_context_manager_closes_the_handle(client, simulated_cluster_in_thread):
     with simulated_cluster_in_thread(1) as cluster:
         async with client.initialize(address=cluster.address()) as handle:
             assert isinstance(handle, client)
@@ -53,6 +53,7 @@ def test_initialize_runs_as_coroutine(simulated_cluster_in_thread):
         trio.run(functools.partial(Votequorum.initialize, address="@nobody-listens-here"))
 
 
-def test_patched_initialize_is_async_mock():
+def test_initialize_can_be_mocked():
+    """`mock.patch` must recognize `initialize` as async, and replace it with an `AsyncMock`."""
     with mock.patch.object(Votequorum, "initialize") as initialize:
         assert isinstance(initialize, mock.AsyncMock)

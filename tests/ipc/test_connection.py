@@ -248,7 +248,7 @@ async def test_many_connections_leak_nothing(every_daemon: AnyDaemon) -> None:
 
 
 @all_backends()
-async def test_request_raises_if_daemon_closed_ring(
+async def test_request_raises_if_ring_buffer_is_closed(
     any_shm_daemon: AnyDaemon,
 ) -> None:
     async with await connect("votequorum") as connection:

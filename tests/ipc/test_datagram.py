@@ -24,7 +24,7 @@ def refusal(address: bytes) -> type[OSError] | None:
     return None
 
 
-async def test_socket_refuses_other_senders_once_bound(
+async def test_unrelated_socket_cannot_send_to_client(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The sockets refuse other senders from the moment that they are bound."""

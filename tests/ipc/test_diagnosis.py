@@ -89,7 +89,7 @@ def test_separate_dev_shm_is_diagnosed(start_daemon: StartDaemon, transport: str
     assert contains_all(said, "Library", "running", "IPC namespace")
 
 
-def test_dead_daemon_not_blamed_on_dev_shm() -> None:
+def test_dev_shm_is_not_blamed_if_daemon_died() -> None:
     ours, theirs = socket.socketpair()
     with ours:
         with theirs:

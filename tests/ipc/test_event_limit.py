@@ -46,9 +46,10 @@ async def test_unread_events_are_kept_in_order(
             assert await handle.next_event() == ExpectedVotesNotification(7, votes)
 
 
-async def test_daemon_buffers_events_for_idle_handle(
+async def test_idle_client_loses_no_events(
     many_votes_daemon: Daemon,
 ) -> None:
+    """The daemon buffers the events until the client reads them."""
     async with await Votequorum.initialize() as quiet, await Votequorum.initialize() as busy:
         await quiet.trackstart(7, TrackFlags.CHANGES_ONLY)
         for votes in changes():

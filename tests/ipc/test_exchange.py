@@ -196,7 +196,8 @@ def test_unanswered_requests_are_limited(calls: int) -> None:
     assert it.sends() == ([b"y"] if calls == 1 else [])
 
 
-def test_deferred_call_blocks_later_calls() -> None:
+def test_nothing_is_sent_during_cluster_wide_call() -> None:
+    """A `deferred` call, which may have to wait for other nodes, holds back later calls."""
     it = subject()
     it.call(b"before")
     it.call(b"later", deferred=True)
@@ -228,7 +229,7 @@ def test_partial_send_is_resumed() -> None:
     assert [call.response for call in calls] == [b"1", b"2"]
 
 
-def test_flow_control_fails_only_awaited_calls() -> None:
+def test_awaited_calls_fail_under_flow_control() -> None:
     """A posted request has no caller that could retry it."""
     it = subject()
     it.wire.level = 1
@@ -242,7 +243,7 @@ def test_flow_control_fails_only_awaited_calls() -> None:
     assert it.sends() == [b"posted"]
 
 
-def test_unwanted_response_is_discarded() -> None:
+def test_response_without_a_waiter_is_discarded() -> None:
     it = subject()
     it.call(b"posted", undo=lambda _: None).wanted = False
     call = it.call(b"call")
@@ -273,7 +274,7 @@ SERVERS: Final = st.fixed_dictionaries(
 
 
 @given(SERVERS, st.booleans())
-def test_immediate_and_queued_sends_agree(server: dict[str, Any], events_wanted: bool) -> None:
+def test_send_immediately_matches_queued_send(server: dict[str, Any], events_wanted: bool) -> None:
     def outcome(short: bool) -> tuple[Any, ...]:
         it = subject()
         vars(it.wire).update({name: copy.copy(value) for name, value in server.items()})
@@ -336,7 +337,7 @@ def test_rollback_is_sent_before_later_calls() -> None:
     assert (calls[2].response, it.error) == (b"3", None)
 
 
-def test_late_cancel_rolls_back_request() -> None:
+def test_cancelling_answered_call_sends_rollback() -> None:
     it = subject()
     call, other = it.call(b"a", undo=undoing), it.call(b"b", undo=undoing)
     it.send()
@@ -355,7 +356,7 @@ def failing(_: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("undo", [lambda _: None, failing, None])
-def test_unavailable_rollback_is_skipped(undo: Undo | None) -> None:
+def test_cancel_sends_nothing_if_undo_is_missing(undo: Undo | None) -> None:
     """The `undo` function may be missing, return None or raise."""
     it = subject()
     answered, under_way = it.call(b"a", undo=undo), it.call(b"b", undo=undo)
@@ -367,7 +368,7 @@ def test_unavailable_rollback_is_skipped(undo: Undo | None) -> None:
     assert (it.sends(), it.error) == ([], None)
 
 
-def test_no_undo_for_failed_call() -> None:
+def test_failed_call_is_not_rolled_back() -> None:
     it = subject()
     it.wire.level = 1
     call = it.call(b"a", undo=undoing)
@@ -377,7 +378,7 @@ def test_no_undo_for_failed_call() -> None:
     assert it.sends() == []
 
 
-def test_no_undo_after_connection_failure() -> None:
+def test_no_rollback_is_sent_after_disconnect() -> None:
     it = subject()
     call = it.call(b"a", undo=undoing)
     it.send()

@@ -128,9 +128,10 @@ async def eager() -> AsyncIterator[tuple[socket.socket, Callable[[], Awaitable[C
         yield theirs, lambda: connect("votequorum", address=ours, server_uids={os.getuid()})
 
 
-async def test_response_before_passcred_is_untrusted(
+async def test_response_without_credentials_is_rejected(
     eager: tuple[socket.socket, Callable[[], Awaitable[Connection]]],
 ) -> None:
+    """A response that is sent before the client sets SO_PASSCRED carries no credentials."""
     theirs, connect_to_it = eager
     theirs.send(
         CONNECTION_RESPONSE.encode(
@@ -176,7 +177,7 @@ REFUSAL = CONNECTION_RESPONSE.encode(
     ids=["default", "server_uids", "address"],
 )
 @pytest.mark.real_root
-async def test_listener_uid_is_checked_if_root_replies(host: Host, arguments: dict[str, Any]) -> None:
+async def test_root_cannot_reply_for_untrusted_listener(host: Host, arguments: dict[str, Any]) -> None:
     """For example, another user could start a setuid program with the accepted socket as its stdout."""
     with host.namespace(), trio.socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as listener:
         await listener.bind(abstract("votequorum"))
@@ -197,7 +198,8 @@ async def test_listener_uid_is_checked_if_root_replies(host: Host, arguments: di
 
 @pytest.mark.usefixtures("real_corosync")
 @pytest.mark.real_root
-async def test_creator_of_passed_socket_is_not_checked() -> None:
+async def test_any_user_may_create_the_given_socket() -> None:
+    """If `address` is a connected socket, only the sender of the response must be trusted."""
     with as_nobody():
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_STREAM)
     with ours, theirs:

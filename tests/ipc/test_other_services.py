@@ -31,7 +31,7 @@ async def test_missing_service_is_not_blamed_on_corosync():
     assert "corosync" not in str(caught.value)
 
 
-def test_error_points_to_abstract_socket():
+def test_error_suggests_the_correct_address():
     service = f"elsewhere-{os.getpid()}"
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(abstract(service))

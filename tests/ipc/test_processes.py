@@ -175,7 +175,7 @@ async def test_other_thread_cannot_use_handle(daemon: Daemon) -> None:
         await handle.finalize()
 
 
-def test_one_loop_and_handle_per_thread(daemon: Daemon) -> None:
+def test_each_thread_can_use_its_own_handle(daemon: Daemon) -> None:
     answers: list[int] = []
 
     async def ask() -> None:

@@ -200,7 +200,7 @@ async def test_one_way_backlog_does_not_block_corosync(
 
 
 @pytest.mark.parametrize("cancel_first", [False, True])
-async def test_cancelled_request_is_undone_first(
+async def test_undo_is_sent_before_next_request(
     served: tuple[RecordingService, Connection], cancel_first: bool
 ) -> None:
     """The undo request is sent before any later request."""
@@ -229,7 +229,7 @@ async def test_cancelled_request_is_undone_first(
     assert service.came == [(MAKE, 7), (TAKE_BACK, 7), (ECHO, 8)]
 
 
-async def test_posted_request_is_sent_immediately(
+async def test_post_method_sends_without_waiting(
     served: tuple[RecordingService, Connection],
 ) -> None:
     """Later requests get their own responses, and `post` doesn't raise after `aclose`."""

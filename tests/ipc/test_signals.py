@@ -291,7 +291,7 @@ def test_other_threads_do_not_hang_after_interrupt(daemon):
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 @pytest.mark.parametrize("method", ["next_event", "dispatch"])
-def test_interrupt_keeps_fileno_readable(shm_daemon, method):
+def test_select_sees_pending_event_after_interrupt(shm_daemon, method):
     """Wherever taking the last event is interrupted, a `select` loop doesn't miss it."""
     with Votequorum.initialize() as vq:
         take = {"next_event": vq.next_event, "dispatch": lambda: vq.dispatch(DispatchFlags.ONE)}[method]

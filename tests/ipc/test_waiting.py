@@ -24,7 +24,7 @@ from votequorum_ipc.types import TransportName
 
 
 @pytest.mark.parametrize("transport", TRANSPORTS)
-async def test_finished_task_hands_io_to_waiting_task(
+async def test_waiting_task_takes_over_reading(
     transport: TransportName,
 ) -> None:
     """The task that was woken to take over the I/O gets its response before it runs."""
@@ -61,7 +61,7 @@ async def test_finished_task_hands_io_to_waiting_task(
 
 
 @pytest.mark.parametrize("look", [Connection.queued_events, Connection.has_news])
-async def test_response_found_after_missed_epoll_event(
+async def test_response_is_not_lost_if_other_task_polls(
     look: Callable[[Connection], object],
 ) -> None:
     """The response is still found if another task has consumed the epoll event."""

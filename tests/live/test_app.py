@@ -131,7 +131,7 @@ async def test_save_error_is_displayed(tmp_path: Path) -> None:
 
 
 @in_asyncio
-async def test_stale_response_shows_unknown(three_nodes: SimulatedClusterProxy) -> None:
+async def test_state_is_unknown_if_responses_stop(three_nodes: SimulatedClusterProxy) -> None:
     async with drive_app(three_nodes.address(1), timeout=5) as driver:
         await driver.advance(3)
         assert driver.rows()[0].startswith(" QUORATE  since 12:00:00  (no response for 3 s)")
@@ -142,7 +142,7 @@ async def test_stale_response_shows_unknown(three_nodes: SimulatedClusterProxy) 
 
 
 @in_asyncio
-async def test_state_is_unknown_since_last_response(
+async def test_unknown_period_starts_at_last_response(
     three_nodes: SimulatedClusterProxy,
 ) -> None:
     """The period ends with the next response."""
@@ -161,7 +161,7 @@ async def test_state_is_unknown_since_last_response(
 
 
 @in_asyncio
-async def test_timeline_shows_suspend_as_unknown(three_nodes: SimulatedClusterProxy) -> None:
+async def test_state_is_unknown_while_app_is_suspended(three_nodes: SimulatedClusterProxy) -> None:
     async with drive_app(three_nodes.address(1), timeout=5) as driver:
         # Skip the redraw, so that the next thing the app sees is a new response.
         driver.clock.advance(3600)

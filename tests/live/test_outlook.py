@@ -38,7 +38,7 @@ def test_prediction_matches_simulator(config: ClusterConfig) -> None:
             cluster.up(lost)
 
 
-def test_outcome_is_unknown_without_tolerance_data() -> None:
+def test_missing_data_gives_no_prediction() -> None:
     with simulated_cluster_in_thread(2) as cluster:
         status = status_of(cluster)
     assert outlook(replace(status, margin=None), 2, status.names) == "If node2 fails, the outcome is unknown"

@@ -124,7 +124,7 @@ def test_severity_of_each_change(change: Change, gravity: Severity) -> None:
 # --- what is kept ---
 
 
-def test_line_limit_drops_oldest() -> None:
+def test_oldest_lines_are_dropped_at_limit() -> None:
     timeline = Timeline(limit=10)
     for number in range(25):
         timeline.record_view(view(ExpectedVotesChanged(number)), NOON + number)
@@ -133,7 +133,7 @@ def test_line_limit_drops_oldest() -> None:
     assert [line.text for line in timeline.lines] == [f"expected votes: {number}" for number in range(15, 25)]
 
 
-def test_period_limit_drops_oldest() -> None:
+def test_oldest_quorum_states_are_dropped_at_limit() -> None:
     timeline = Timeline(limit=10)
     for number in range(50):
         timeline.record_view(view(members=(1, 2, 3) if number % 2 else (1,)), NOON + number)
@@ -171,7 +171,7 @@ def test_outage_is_logged_once() -> None:
     assert [line.text for line in timeline.lines] == ["quorum unknown: gone"]
 
 
-def test_cell_shows_worst_state() -> None:
+def test_each_time_slot_shows_its_worst_state() -> None:
     timeline = Timeline()
     timeline.record_view(view(), NOON)
     timeline.record_view(unknown(), NOON + 15)
@@ -201,7 +201,7 @@ def test_quorum_loss_between_polls_is_shown() -> None:
     ]
 
 
-def test_period_start_times_never_decrease() -> None:
+def test_state_timestamps_never_decrease() -> None:
     timeline = Timeline()
     timeline.record_view(view(), NOON + 3)
     timeline.record_silence(NOON)

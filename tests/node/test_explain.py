@@ -45,7 +45,7 @@ def numbers_and_names(text: str) -> set[str]:
     return {*re.findall(r"\b(?:node)?\d+\b", text)}
 
 
-async def test_reason_lists_missing_votes_and_nodes() -> None:
+async def test_explanation_has_votes_and_missing_nodes() -> None:
     async with simulated_cluster(nodes=5) as cluster:
         cluster.partition({1, 2}, {3, 4, 5})
         assert numbers_and_names(await why(cluster)) == {"2", "5", "3", "node3", "node4", "node5"}
@@ -70,7 +70,7 @@ async def test_reason_explains_wait_for_all_option() -> None:
         assert "cancel" not in await why(cluster)  # one vote of three would not suffice
 
 
-async def test_reason_names_tie_breaker() -> None:
+async def test_explanation_mentions_tie_breaker() -> None:
     async with simulated_cluster(nodes=4, auto_tie_breaker=TieBreaker.LOWEST) as cluster:
         cluster.partition({1, 2}, {3, 4})
         assert await why(cluster, 1) == ""
@@ -91,7 +91,7 @@ async def test_reason_includes_state_of_quorum_device(votes: bool | None, passed
         assert state in (await why(cluster)).split("; ")[-1]
 
 
-async def test_reason_names_missing_provider() -> None:
+async def test_missing_quorum_provider_is_explained() -> None:
     async with simulated_cluster(nodes=1) as cluster:
         status = await cluster_status(cluster.address(1))
     free = replace(status, quorum_type=QuorumType.FREE, info=None)

@@ -139,7 +139,7 @@ async def test_members_are_tracked_with_votequorum_only(
     assert memberships()[0].left == (1, 2)
 
 
-async def test_cmap_failure_does_not_hide_quorum(daemon: Daemon, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_quorum_is_reported_if_cmap_fails(daemon: Daemon, monkeypatch: pytest.MonkeyPatch) -> None:
     handles: list[Cmap] = []
 
     async def fail(cmap: Cmap, *_: object) -> None:
@@ -212,9 +212,10 @@ async def test_token_loss_suspends_quorum_until_new_ring(
         assert (await follower.read(DEADLINE)).quorate
 
 
-async def test_new_ring_ignores_stale_token_age(
+async def test_status_is_trusted_briefly_after_new_ring(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """corosync updates the token age late, so a high value is ignored just after a ring forms."""
     passed = 0.0
     monkeypatch.setattr(ring_check, "current_time", lambda: current_time() + passed)
     monkeypatch.setattr(Follower, "failover", FailoverTimes(token=0.1, consensus=0.1, device=0, decision=0))
@@ -227,7 +228,7 @@ async def test_new_ring_ignores_stale_token_age(
             assert (await follower.read(0.1)).being_decided == is_too_old
 
 
-async def test_query_without_provider_sees_node_leave(
+async def test_node_that_leaves_during_query_is_omitted(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """A response is discarded if the membership changes before the query completes."""
@@ -320,7 +321,7 @@ async def test_conflicting_responses_raise_try_again(monkeypatch: pytest.MonkeyP
 
 
 @pytest.mark.usefixtures("no_pauses")
-async def test_impossible_quorum_raises_try_again(
+async def test_quorate_with_too_few_votes_is_an_error(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """This happens after a device withdraws its vote, until corosync updates the quorum state."""
@@ -350,7 +351,7 @@ async def test_member_info_is_none_if_getinfo_fails(
     assert [member.info is None for member in status.members] == [False, True, False]
 
 
-async def test_daemon_exit_during_query_raises_library(
+async def test_query_raises_library_error_if_daemon_dies(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async with simulated_cluster(3) as cluster:

@@ -41,7 +41,7 @@ def test_overdue_query_may_delay_cancellation(liveness):
     assert liveness.on_cancel(2.5, is_silent=True) > 0
 
 
-def test_no_grace_after_timeout(liveness):
+def test_no_grace_period_after_timeout(liveness):
     liveness.on_query(1)
     liveness.on_timeout(2.5)
     assert liveness.on_cancel(2.6, is_silent=True) == 0
@@ -53,7 +53,7 @@ def test_idle_time_does_not_count_as_hang(liveness):
     assert liveness.on_query(100) == 101.5
 
 
-def test_grace_grows_for_slow_daemon(liveness):
+def test_grace_period_grows_if_daemon_is_slow(liveness):
     delays = [liveness.on_cancel(now, is_silent=False) for now in range(10, 80, 10)]
     assert delays == pytest.approx([0.05, 0.1, 0.2, 0.4, 0.8, 1.55, 1.55])
     liveness.on_result(80)
@@ -85,7 +85,7 @@ def test_busy_daemon_times_out(liveness):
     assert [liveness.on_busy(now, 0.1) for now in (1, 2.4, 2.5)] == [False, False, True]
 
 
-def test_busy_timeout_excludes_wait_for_quorum(liveness):
+def test_waiting_for_quorum_causes_no_timeout(liveness):
     """The time spent waiting for a decision doesn't count against the first inconsistent response."""
     liveness.on_pending(1)
     assert not liveness.on_busy(30, 0.1)

@@ -66,7 +66,7 @@ def test_pause_is_detected_despite_clock_jump():
     assert detector.is_suspect(1)
 
 
-def test_ring_is_trusted_again_after_new_token():
+def test_new_token_confirms_membership():
     detector = detector_after(miss(age=1, delay=60))
     detector.on_ring(RING, 10, 0)
     detector.on_ring(RING, 11, 0.5)
@@ -74,7 +74,7 @@ def test_ring_is_trusted_again_after_new_token():
     assert not detector.is_suspect(0.6)
 
 
-def test_ring_is_not_trusted_after_stale_token():
+def test_stale_token_does_not_confirm_membership():
     """Tokens that were queued during the pause don't prove that the ring still exists."""
     detector = detector_after(miss(age=0, delay=60))
     for now, token_count in [(0, 10), (0.01, 12), (0.1, 14), (5, 14)]:
@@ -107,7 +107,8 @@ def pause(cluster, seconds, *, isolate):
     cluster.resume(1)
 
 
-async def test_idle_watcher_is_undecided_after_pause(autojump_clock, cluster):
+async def test_quorum_is_unknown_right_after_pause(autojump_clock, cluster):
+    """A watcher that was idle during the pause must not report its previous result."""
     async with watch_quorum(cluster.address(1)) as watcher:
         assert (await watcher.current()).quorate
         pause(cluster, 20, isolate=True)
@@ -123,7 +124,7 @@ async def test_new_watcher_not_quorate_after_pause(autojump_clock, cluster, pati
         nursery.cancel_scope.cancel()
 
 
-async def test_partition_is_seen_after_pause_mid_query(autojump_clock, cluster):
+async def test_query_during_pause_detects_partition(autojump_clock, cluster):
     async def resume_later():
         await trio.sleep(20)
         cluster.advance(20)
@@ -148,7 +149,8 @@ async def test_iterator_reports_pause_promptly(autojump_clock, cluster):
             assert isinstance((await anext(watcher)).error, BeingDecided)
 
 
-async def test_cluster_status_not_quorate_after_pause(autojump_clock, cluster):
+async def test_status_is_inquorate_after_pause(autojump_clock, cluster):
+    """`cluster_status` reports no quorum if the node was isolated while it was paused."""
     pause(cluster, 20, isolate=True)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(cluster.keep_time)
@@ -179,7 +181,7 @@ async def test_no_false_alarm_after_pause(autojump_clock, cluster, seconds):
     assert (await cluster_status(cluster.address(1))).quorate
 
 
-async def test_stale_token_age_after_pause_is_ignored(autojump_clock, cluster):
+async def test_outdated_token_statistic_is_ignored(autojump_clock, cluster):
     """corosync computes the age when it resumes, and keeps reporting that value for 1.5 s."""
     pause(cluster, 20, isolate=False)
     cluster.set_statistic(1, "stats.srp.time_since_token_last_received", 20_000)

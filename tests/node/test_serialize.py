@@ -91,7 +91,7 @@ def test_as_dict_matches_json_output_of_cli():
     assert printed.keys() - status.keys() == {"time", "links", "remarks", "totem", "scheduling_misses"}
 
 
-def test_view_keys_are_same_in_every_state():
+def test_json_keys_are_the_same_in_every_state():
     with (
         simulated_cluster_in_thread(3) as cluster,
         blocking.watch_quorum(cluster.address(1), patience=30) as watcher,

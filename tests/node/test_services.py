@@ -70,14 +70,14 @@ async def test_concurrent_calls_share_connection(shm_daemon: Daemon) -> None:
             await services.cfg.call(Cfg.local_get)
 
 
-async def test_cfg_call_rejects_votequorum_address() -> None:
+async def test_address_of_wrong_service_is_rejected() -> None:
     services = Services("@votequorum-alone")
     with pytest.raises(InvalidParam):
         await services.cfg.call(Cfg.local_get)
     await services.aclose()
 
 
-async def test_refused_connections_share_backoff(
+async def test_refused_connections_back_off_together(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     """corosync logs every refused connection, so frequent retries would flood its log."""

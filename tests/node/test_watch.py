@@ -97,7 +97,7 @@ def test_only_quorate_state_is_truthy() -> None:
 
 
 @pytest.mark.parametrize("state", QuorumState)
-def test_bool_of_view_warns(state: QuorumState) -> None:
+def test_using_view_as_bool_emits_warning(state: QuorumState) -> None:
     """A view is true in every state."""
     with pytest.warns(RuntimeWarning, match="view.state") as caught:
         assert QuorumView(state, 0.0, None, (), 0, None)
@@ -108,7 +108,7 @@ def test_bool_of_view_warns(state: QuorumState) -> None:
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-async def test_unknown_during_daemon_restart(
+async def test_state_is_unknown_while_daemon_restarts(
     start_daemon: StartDaemon, transport: Literal["shm", "socket"]
 ) -> None:
     daemon = start_daemon(Config(nodes=FIVE_VOTES, transport=transport))
@@ -144,7 +144,7 @@ async def test_unknown_during_daemon_restart(
                 assert (changed.changes[0], changed.state) == (ExpectedVotesChanged(6), QUORATE)
 
 
-async def test_daemon_death_loses_no_queued_change(
+async def test_queued_changes_are_kept_if_daemon_dies(
     start_daemon: StartDaemon,
 ) -> None:
     """The changes come before `Lost`, in the same view."""
@@ -333,7 +333,7 @@ async def test_new_node_name_is_seen_without_cmap_query(
             assert [member.name for member in view.members] == ["renamed"]
 
 
-async def test_status_consistent_while_device_flaps(
+async def test_status_is_consistent_if_device_vote_flips(
     start_daemon: StartDaemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """In a two-node cluster with one node down, the device's vote decides quorum."""
@@ -548,7 +548,7 @@ async def test_slow_consumer_receives_all_changes() -> None:
         assert (await watcher.current()).state is UNKNOWN
 
 
-async def test_query_finds_unannounced_vote_change() -> None:
+async def test_vote_change_is_seen_without_an_event() -> None:
     async with (
         simulated_cluster(3, expected_votes=4) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
@@ -585,7 +585,7 @@ async def test_device_changes_are_reported() -> None:
         assert len(told) == len(devices)
 
 
-async def test_votes_of_rejoining_node_are_not_repeated() -> None:
+async def test_rejoin_is_not_reported_as_vote_change() -> None:
     """`NodeVotesChanged` is only reported the first time that a node joins."""
     async with simulated_cluster(4) as cluster:
         cluster.kill(4)
@@ -643,7 +643,8 @@ async def test_nothing_is_yielded_without_a_change(
         assert reads > 4
 
 
-async def test_new_ring_with_same_votes_yields_view() -> None:
+async def test_new_ring_id_alone_is_reported() -> None:
+    """A new ring yields a view even if the votes have not changed."""
     nodes = simulated_cluster(2)
     async with nodes as cluster, watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
         *_, first = await until(watcher, lambda view: view.info is not None)
@@ -668,7 +669,7 @@ async def test_large_backlog_is_read_in_one_query() -> None:
         assert len([change for change in view.changes if isinstance(change, MembershipChanged)]) == 300
 
 
-async def test_backlog_overflow_reconnects(
+async def test_watcher_reconnects_if_backlog_is_full(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(follow, "_MAX_BACKLOG", 20)
@@ -746,7 +747,7 @@ async def test_failed_query_is_retried(monkeypatch: pytest.MonkeyPatch, error: C
         assert (view.state, view.changes) == (QUORATE, (Connected(),))
 
 
-async def test_change_of_error_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_new_error_is_reported_while_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
     async def refuse(*_: object) -> NoReturn:
         raise Access("refused")
 

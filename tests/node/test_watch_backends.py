@@ -51,9 +51,10 @@ def under_asyncio() -> Iterator[tuple[Ask, Ask]]:
 
 
 @pytest.mark.parametrize("watching", [without_a_loop, under_asyncio])
-def test_watcher_reports_change_and_restart(
+def test_watcher_reconnects_after_daemon_restart(
     start_daemon: StartDaemon, watching: Callable[[], contextlib.AbstractContextManager[tuple[Ask, Ask]]]
 ) -> None:
+    """The watcher reports a change of expected votes, the lost connection and the reconnection."""
     daemon = start_daemon(Config(nodes=(Node(1, votes=5),)))
     with assert_no_leaks(), daemon.namespace(), watching() as (next_view, current):
         first = next_view()
@@ -89,7 +90,7 @@ def test_asyncio_and_blocking_status_match(start_daemon: StartDaemon) -> None:
         assert asyncio.run(cluster_status()) == blocking.cluster_status()
 
 
-def test_blocking_watch_imports_no_event_loop() -> None:
+def test_blocking_watcher_imports_no_event_loop() -> None:
     code = f"{WATCH_IMPORTS}import votequorum_ipc.blocking.watch; print({LOOPS_IMPORTED})"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert done.stdout == "set()\n"

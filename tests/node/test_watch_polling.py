@@ -147,7 +147,7 @@ async def test_view_is_fresh_after_cancelled_wait(autojump_clock, cluster, watch
     assert (await anext(watcher)).quorate
 
 
-async def test_stale_saved_view_is_not_quorate(autojump_clock, cluster, watcher):
+async def test_stale_view_reports_quorum_as_unknown(autojump_clock, cluster, watcher):
     """The cancelled call leaves a QUORATE view, but corosync hangs before the next call."""
     cluster.kill(3)
     for _ in range(2):
@@ -206,7 +206,7 @@ async def test_cancelled_handshake_not_reported_as_hang(autojump_clock, cluster,
 
 
 @pytest.mark.parametrize("patience", [1.5, 30])
-async def test_poller_sees_hang_mid_connect(autojump_clock, cluster, monkeypatch, patience):
+async def test_hang_while_connecting_is_detected(autojump_clock, cluster, monkeypatch, patience):
     """The connections that opened before the hang are no sign that corosync still responds."""
     monkeypatch.setattr(Follower, "_connect_cmap", hang)
     async with watch_quorum(cluster.address(1), patience=patience) as watcher:
@@ -229,7 +229,8 @@ async def test_membership_sync_is_not_reported_as_hang(autojump_clock, watcher, 
         assert isinstance((await watcher.current()).error, BeingDecided)
 
 
-async def test_cancel_keeps_open_connections(autojump_clock, cluster, monkeypatch):
+async def test_cancellation_does_not_cause_reconnect(autojump_clock, cluster, monkeypatch):
+    """Connections that were opened before the cancellation are reused by the next call."""
     initialize_quorum = mock.create_autospec(Follower._initialize_quorum)
     initialize_quorum.side_effect = Follower._initialize_quorum
     monkeypatch.setattr(Follower, "_initialize_quorum", initialize_quorum)
@@ -306,7 +307,7 @@ def test_changes_are_not_repeated_under_asyncio(threaded_cluster):
 
 
 @pytest.mark.parametrize("name", ["__anext__", "current"])
-async def test_mocks_are_awaitable(name):
+async def test_mocked_watcher_methods_are_awaitable(name):
     assert inspect.iscoroutinefunction(getattr(QuorumWatcher, name))
     with mock.patch.object(QuorumWatcher, name, return_value="view"):
         assert await getattr(watch_quorum(), name)() == "view"

@@ -148,7 +148,7 @@ async def test_iterator_gets_each_change_once(cluster):
 
 
 @with_tasks
-async def test_query_does_not_consume_first_view(cluster):
+async def test_initial_view_is_yielded_after_a_query(cluster):
     """The iterator still yields an initial view after another task has called `current`."""
     async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
         async with task_group() as group:
@@ -158,7 +158,8 @@ async def test_query_does_not_consume_first_view(cluster):
 
 
 @with_tasks
-async def test_unannounced_change_wakes_iterator(with_device, no_polling):
+async def test_iterator_gets_change_found_by_query(with_device, no_polling):
+    """A device change that `current` finds wakes a waiting iterator, even without polling."""
     views = []
 
     async def iterate():

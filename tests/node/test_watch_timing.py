@@ -137,9 +137,10 @@ async def test_quorum_is_not_trusted_right_after_hang(
         assert trio.current_time() - since >= watcher.failover.token
 
 
-async def test_cancelled_query_does_not_delay_change(
+async def test_cancelled_query_is_retried_immediately(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """After a cancelled iteration, the next one reports the pending change without any delay."""
     async with simulated_cluster(3) as cluster, watch_quorum(cluster.address(1)) as watcher:
         await anext(watcher)
         with monkeypatch.context() as patched:

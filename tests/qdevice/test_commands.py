@@ -134,7 +134,7 @@ async def test_cancel_waits_for_exit(tmp_path: Path) -> None:
     assert not alive(int((tmp_path / "pid").read_text()))
 
 
-async def test_command_is_rerun_after_blocked_loop(
+async def test_command_is_rerun_if_result_is_stale(
     mock_clock: trio.testing.MockClock, tmp_path: Path
 ) -> None:
     """A success that is noticed only after the event loop was blocked may be out of date."""
@@ -248,7 +248,7 @@ def _strange_signals() -> Iterator[None]:
     ("text", "detail"),
     [("true", "exit status 0"), ("false", "exit status 1"), ("kill -TERM $$; true", "killed by SIGTERM")],
 )
-async def test_signal_state_not_inherited(text: str, detail: str) -> None:
+async def test_signal_state_is_not_inherited(text: str, detail: str) -> None:
     assert (await Command(text, timeout=30, shell=True).run(view())).detail == detail
 
 

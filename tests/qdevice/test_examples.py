@@ -131,13 +131,13 @@ def redis(tmp_path: Path) -> Iterator[int]:
 # --- individual callbacks ---
 
 
-async def test_ping_vote_requires_reply() -> None:
+async def test_ping_example_votes_only_if_host_replies() -> None:
     require_program("ping", "iputils-ping")
     assert await ping_gateway("127.0.0.1", view(1))
     assert not await ping_gateway("no-such-host.invalid", view(1))
 
 
-async def test_http_vote_requires_200(witness: Service) -> None:
+async def test_http_example_votes_only_on_status_200(witness: Service) -> None:
     decision = Endpoint(witness.url)
     assert await decision(view(2, 1, 2))
     assert witness.asked == ["/alive?node=2&members=1%2C2"]
@@ -371,7 +371,7 @@ def run_in_process(monkeypatch: pytest.MonkeyPatch, name: str, *arguments: str) 
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_example_withdraws_on_sigterm(
+def test_example_unregisters_device_on_sigterm(
     name: str, witness: Service, redis: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     argument = {

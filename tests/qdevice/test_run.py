@@ -259,9 +259,10 @@ async def test_hung_callback_lets_vote_expire(
     assert await flags(short_timeout_pair) & (REGISTERED | ALIVE | CAST) == REGISTERED
 
 
-async def test_next_view_method_waits_for_interval(
+async def test_device_waits_between_votes(
     autojump_clock: trio.testing.MockClock, pair: SimulatedCluster
 ) -> None:
+    """`next_view` waits for `interval` seconds after a vote."""
     async with QuorumDevice("device", address=pair.address(1)) as device:
         await device.cast(True, await device.next_view())
         began = trio.current_time()
@@ -592,7 +593,7 @@ async def test_rename_raises_timeout_if_not_confirmed(
         (lambda handle: handle.qdevice_update("device", "theirs"), InvalidParam, "is now 'theirs', not"),
     ],
 )
-async def test_external_unregister_or_rename_raises(
+async def test_raises_if_another_client_changes_device(
     autojump_clock,
     pair: SimulatedCluster,
     foreign: Callable[[Votequorum], Awaitable[None]],
@@ -648,9 +649,10 @@ async def test_wait_option_retries_until_daemon_starts(
 
 
 @pytest.mark.parametrize("error", [Access("denied"), Security("untrusted"), Library("another /dev/shm")])
-async def test_wait_option_raises_permanent_errors(
+async def test_permanent_connect_error_is_not_retried(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch, error: CsError
 ) -> None:
+    """Permanent errors are raised even with `wait_for_corosync=True`."""
     FlakyInitialize(monkeypatch, Votequorum, 1, error)
     run = partial(run_qdevice, "device", yes, address=pair.address(1), wait_for_corosync=True)
     assert await _raised(run) is error
@@ -714,7 +716,7 @@ async def test_transient_cmap_error_is_retried(
     assert attempts.number == 3
 
 
-async def test_config_is_checked_even_if_cmap_was_busy(
+async def test_config_check_is_retried_if_cmap_is_busy(
     autojump_clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A device without a quorum.device section must exit even if the first cmap read fails."""
@@ -726,7 +728,9 @@ async def test_config_is_checked_even_if_cmap_was_busy(
         assert REGISTERED not in await flags(cluster)
 
 
-async def test_untrusted_cmap_is_ignored(autojump_clock, short_timeout_pair: SimulatedCluster) -> None:
+async def test_timeouts_from_untrusted_uid_are_ignored(
+    autojump_clock, short_timeout_pair: SimulatedCluster
+) -> None:
     for user, believed in ((os.getuid(), Timeouts(0.15, 0.15)), (os.getuid() + 1, Timeouts())):
         settings = Settings(short_timeout_pair.address(1), {user})
         await settings.refresh()

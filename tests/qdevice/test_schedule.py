@@ -47,7 +47,7 @@ def test_interval_includes_time_spent_voting() -> None:
     assert made.due(2.0) == pytest.approx(102.0)
 
 
-def test_interval_capped_at_third_of_timeout() -> None:
+def test_interval_is_at_most_a_third_of_timeout() -> None:
     made = schedule(timeout=3.0)
     made.start_round(100.0)
     assert made.due(60.0) == pytest.approx(101.0)
@@ -60,7 +60,7 @@ def test_deadline_precedes_daemon_timeout() -> None:
     assert made.start_round(103.0).deadline == pytest.approx(110.0)
 
 
-def test_ring_change_uses_sync_timeout() -> None:
+def test_sync_timeout_applies_after_ring_change() -> None:
     """The next round is also due immediately."""
     made = schedule()
     made.start_round(100.0)

@@ -160,12 +160,13 @@ async def test_cancelled_registration_is_undone(
     [raising(Access()), raising(MessageError("garbled", field="x")), raising(TryAgain()), hanging],
     ids=["refused", "garbled", "busy", "hangs"],
 )
-async def test_vote_is_withdrawn_after_master_wins_error(
+async def test_vote_is_withdrawn_despite_cleanup_error(
     autojump_clock: trio.testing.MockClock,
     pair: SimulatedCluster,
     monkeypatch: pytest.MonkeyPatch,
     failing: Failing,
 ) -> None:
+    """The device is unregistered even if turning off master_wins fails."""
     async with QuorumDevice("device", address=pair.address(1), master_wins=True) as device:
         await device.cast(True)
         monkeypatch.setattr(Votequorum, "qdevice_master_wins", failing)
@@ -173,12 +174,13 @@ async def test_vote_is_withdrawn_after_master_wins_error(
     assert len(device.left_behind) == 1
 
 
-async def test_failed_unregister_reports_remaining_vote(
+async def test_warning_is_logged_if_unregister_hangs(
     autojump_clock: trio.testing.MockClock,
     pair: SimulatedCluster,
     monkeypatch: pytest.MonkeyPatch,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
+    """The warning says that corosync counts the vote until the device times out."""
     async with QuorumDevice("device", address=pair.address(1), master_wins=True) as device:
         await device.cast(True)
         monkeypatch.setattr(Votequorum, "qdevice_unregister", hanging)
@@ -261,7 +263,7 @@ async def devices_disallowed(
         yield pair
 
 
-async def test_access_error_removes_old_registration(
+async def test_device_is_unregistered_on_access_error(
     autojump_clock, devices_disallowed: SimulatedCluster
 ) -> None:
     """A reload has disallowed devices, but the earlier registration still exists."""

@@ -153,7 +153,7 @@ def test_oversized_chunk_raises(ends: tuple[Ring, Ring], stem: str, size: int) -
         reader.read()
 
 
-def test_positive_semaphore_with_empty_ring_raises(
+def test_read_raises_if_semaphore_is_too_high(
     ends: tuple[Ring, Ring],
 ) -> None:
     """The reader must not return an earlier message again."""
@@ -176,7 +176,7 @@ def test_reader_does_not_modify_data(ends: tuple[Ring, Ring], stem: str) -> None
     assert Path(stem + "-data").read_bytes() == before
 
 
-def test_chunk_released_after_copy(ends: tuple[Ring, Ring], stem: str) -> None:
+def test_chunk_is_freed_after_memory_barrier(ends: tuple[Ring, Ring], stem: str) -> None:
     """x86 never reorders these accesses, so we check where the barrier is instead."""
     writer, reader = ends
     assert writer.write(b"message")
@@ -249,7 +249,7 @@ def test_size_mismatch_is_rejected(stem: str) -> None:
     ring.unlink()
 
 
-def test_open_accepts_larger_alignment(stem: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ring_with_larger_alignment_can_be_opened(stem: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """libqb may round the size of a ring up to more than one page."""
     monkeypatch.setattr(buffer, "ring_words", functools.partial(ring_words, alignment=16 << 10))
     writer = Ring.create(stem, MESSAGE_SIZE)

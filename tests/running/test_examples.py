@@ -21,7 +21,7 @@ ETH_P_ALL = 3
 
 
 @pytest.mark.parametrize("address", ["192.0.2.77/24", "2001:db8::77/64"])
-def test_floating_address_lifecycle(cluster3: Cluster, address: str) -> None:
+def test_floating_ip_is_added_and_removed(cluster3: Cluster, address: str) -> None:
     """The address is announced, has a limited lifetime, and is removed on exit."""
     here, neighbour = cluster3[1], cluster3[2]
     ip = ipaddress.ip_interface(address).ip

@@ -31,7 +31,7 @@ def test_ring_not_reported_before_join():
     assert rings_after(INITIAL_RING) == []
 
 
-async def test_close_ignores_dropped_message():
+async def test_close_does_not_raise_if_message_was_lost():
     """Closing a `Cpg` reports a dropped message, but the lock protocol repeats its messages anyway."""
     group = LockGroup("lock", None)
     close = mock.AsyncMock(side_effect=FailedOperation("dropped"))

@@ -119,7 +119,9 @@ async def test_refused_connection_causes_backoff(
 
 
 @pytest.mark.parametrize("error", [InvalidParam, NotSupported], ids=["3.0", "2.x"])
-async def test_old_corosync_is_an_error(monkeypatch: pytest.MonkeyPatch, error: type[Exception]) -> None:
+async def test_old_corosync_version_is_rejected(
+    monkeypatch: pytest.MonkeyPatch, error: type[Exception]
+) -> None:
     """corosync before 3.1.0 rejects quorum model 1, and retrying does not change that."""
 
     async def reject_model(*_: object) -> NoReturn:
@@ -134,7 +136,7 @@ async def test_old_corosync_is_an_error(monkeypatch: pytest.MonkeyPatch, error: 
             await permit.next_permission()
 
 
-async def test_corosync_crash_is_reported_as_cause(virtual_time: trio.testing.MockClock) -> None:
+async def test_lease_expiry_is_blamed_on_corosync_crash(virtual_time: trio.testing.MockClock) -> None:
     """The reason must say that nothing is listening, not that corosync is slow."""
     async with (
         simulated_cluster(nodes=1) as cluster,
@@ -191,7 +193,7 @@ async def test_reload_rechecks_configuration(
         await permit.release(final=True)
 
 
-async def test_held_lock_needs_no_new_connection(
+async def test_lock_is_kept_without_new_connections(
     shm_daemon: Daemon, instant_lock: None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """This happens if /dev/shm is full. We trigger a reload, so that the permit rereads the configuration."""

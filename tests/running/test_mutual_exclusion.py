@@ -102,7 +102,7 @@ def _run_in_ring(members: list[Contender], ring: RingId, now: float) -> None:
             member.tick(now)
 
 
-def test_old_long_lease_does_not_delay_takeover() -> None:
+def test_expired_lease_does_not_delay_takeover() -> None:
     """A long lease must not delay takeovers after the short timeouts have been restored."""
     world = World(FIRST_SEED, 3)
     lease = world.terms.lease

@@ -70,7 +70,7 @@ async def test_exception_from_task_is_propagated(cluster: SimulatedClusterProxy)
 
 
 @in_each_loop
-async def test_cancel_stops_work(cluster: SimulatedClusterProxy) -> None:
+async def test_cancellation_stops_the_task(cluster: SimulatedClusterProxy) -> None:
     ended = False
 
     async def work() -> None:

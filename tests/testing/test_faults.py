@@ -47,7 +47,7 @@ def test_proxy_can_inject_faults(open_cluster):
         assert not quorate(cluster, 1)
 
 
-def test_new_ring_on_stopped_node_does_nothing():
+def test_stopped_node_ignores_new_ring_fault():
     with simulated_cluster_in_thread(nodes=3) as cluster:
         cluster.kill(1)
         assert Happening("reform", (1,)).happen(cluster) == []

@@ -99,7 +99,8 @@ def test_kill_disconnects_clients() -> None:
             votequorum.getinfo(timeout=30)
 
 
-def test_keep_time_option_completes_delayed_call() -> None:
+def test_call_with_latency_completes_in_real_time() -> None:
+    """With `keep_time`, the simulated clock advances automatically."""
     options: dict[str, Any] = {"device": DeviceConfig(votes=1), "latency": Latency(seed=1)}
     with (
         simulated_cluster_in_thread(nodes=2, keep_time=True, **options) as cluster,

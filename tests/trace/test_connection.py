@@ -81,7 +81,7 @@ def test_overwritten_calls_are_reported(fake, count):
     assert pairs(connection.poll(2)) == [(count, count)]
 
 
-def test_existing_connection_shows_history(fake):
+def test_calls_made_before_tracing_are_shown(fake):
     for nodeid in range(5):
         fake.call(nodeid)
     fake.events.write(EXPECTEDVOTES_NOTIFICATION.encode(context=0, expected_votes=3))
@@ -94,7 +94,8 @@ def test_existing_connection_shows_history(fake):
     assert (call.at, pairs([call])) == (2, [(5, 5)])
 
 
-def test_pairing_waits_for_pending_response(fake):
+def test_calls_are_shown_once_response_arrives(fake):
+    """If tracing starts during a call, earlier calls are not reported until that call is answered."""
     fake.call(1)
     fake.request(2)
     connection = watched(fake, is_new=False)

@@ -20,7 +20,7 @@ def request(id_, body):
 
 
 @pytest.mark.parametrize("id_", [0, 7, -5, 2**31 - 1])
-def test_id_is_ordinary_field(id_):
+def test_any_id_can_be_encoded_and_decoded(id_):
     raw = struct.pack("=i4xi4xi4xI", id_, 28, 1, 9)
     assert TICK.encode(id=id_, count=9) == TICK.construct.build({"id": id_, "count": 9}) == raw
     assert TICK.decode(raw)._asdict() == {"id": id_, "error": 1, "count": 9}
@@ -46,14 +46,15 @@ def test_wrong_size_is_rejected():
     ("raw", "layout"),
     [(request(1, b"Px"), PUT), (request(1, b"Qx"), OTHER), (request(5, b""), PING), (request(5, b"P"), PUT)],
 )
-def test_lookup_tries_each_layout(raw, layout):
+def test_request_is_identified_by_its_content(raw, layout):
     assert wire.identify(MESSAGES, raw) is layout
     parsed = MESSAGES.from_client.parse(raw)
     assert parsed._layout is layout
     assert MESSAGES.from_client.build(parsed) == raw
 
 
-def test_handshake_keeps_its_id():
+def test_handshake_is_still_identified():
+    """Requests that accept any id must not shadow the handshake."""
     handshake = wire.setup.CONNECTION_REQUEST
     assert wire.identify(MESSAGES, handshake.encode(max_msg_size=1)) is handshake
 

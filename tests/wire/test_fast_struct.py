@@ -201,7 +201,7 @@ def corrupted(data, raw):
 
 @given(samples(), st.data())
 @settings(max_examples=200, deadline=None)
-def test_fast_struct_matches_struct(sample, data):
+def test_results_match_construct_struct(sample, data):
     fast, reference = FastStruct(*sample.fields), c.Struct(*sample.reference)
     raw = reference.build(sample.values)
     assert fast.build(sample.values) == raw
@@ -330,7 +330,7 @@ def stream_at(offset, data=b""):
 
 @given(samples())
 @settings(max_examples=60, deadline=None)
-def test_copied_fast_struct_matches_struct(sample):
+def test_copy_behaves_like_original(sample):
     """Compiling, copying and pickling work for our definitions whenever they work for construct's."""
     reference = c.Struct(*sample.reference)
     raw = reference.build(sample.values)

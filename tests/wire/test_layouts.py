@@ -153,7 +153,8 @@ def check_decode(layout: Layout, data: bytes) -> None:
 @every_shape
 @given(data=st.data(), said=st.integers(*RANGES["l"]))
 @few
-def test_bad_id_size_or_truncation_raises(layout: Layout, data: st.DataObject, said: int) -> None:
+def test_malformed_message_is_rejected(layout: Layout, data: st.DataObject, said: int) -> None:
+    """The error names the field if the id or size is wrong, or if the message is truncated."""
     message = layout.encode(**data.draw(fields_of(layout)))
     for name, offset, truth in (("id", 0, layout.id), ("size", SIZE_OFFSET, len(message))):
         wrong = bytearray(message)

@@ -29,7 +29,7 @@ def shop():
     return wire.ServiceMessages("shop")
 
 
-def test_build_fills_header_and_counts():
+def test_header_and_list_lengths_are_computed():
     assert votequorum.GETINFO.construct.build({"nodeid": 1}) == GETINFO
     built = quorum.NOTIFICATION.construct.build({"quorate": 1, "ring_seq": 9, "view_list": [4, 5]})
     assert built == struct.pack("=i4xi4xi4xi4xQIII4x", 3, 56, 1, 1, 9, 2, 4, 5)
@@ -61,7 +61,7 @@ def test_parse_error_is_construct_error(raw, field):
         assert caught.value.field.endswith(field)
 
 
-def test_messages_can_be_used_in_select():
+def test_construct_select_picks_matching_message():
     """`construct.Select` picks the definition that matches the message."""
     either = c.Select(votequorum.GETINFO.construct, votequorum.SETVOTES.construct)
     assert either.parse(SETVOTES) == {"id": 2, "size": 24, "votes": 3, "nodeid": 2}
@@ -102,7 +102,7 @@ def test_parser_identifies_recorded_messages(service):
         assert definition.parse(definition.build(parsed)) == parsed
 
 
-def test_refusal_parses_as_header():
+def test_header_only_error_is_parsed():
     refusal = struct.pack("=i4xi4xi4x", 0, 24, 7)
     assert quorum.MESSAGES.from_server.parse(refusal) == {"id": 0, "size": 24, "error": 7, "body": b""}
 

@@ -20,7 +20,7 @@ def test_identify_recorded_messages():
                 assert identify(service, frame.data, layout.kind is not Kind.REQUEST) is layout
 
 
-def test_identify_refusal():
+def test_header_only_error_is_identified():
     """A refusal must not be mistaken for the response with id 0."""
     refused = find("votequorum", "refusal", "unknown message")
     assert identify("quorum", refused.data, from_server=True) is setup.REFUSAL

@@ -98,7 +98,7 @@ def test_recorded_error_has_valid_header(service: str, frame: Frame) -> None:
 
 
 @parametrize([(service, frame) for service, frame in FRAMES if frame.message == REFUSAL])
-def test_refusal_is_header_with_id_0(service: str, frame: Frame) -> None:
+def test_refusal_has_id_0_and_no_body(service: str, frame: Frame) -> None:
     assert (message_id(frame.data), len(frame.data)) == (0, 24)
     assert reply_error(frame.data) in OTHER_REFUSALS
 

@@ -162,7 +162,7 @@ CELLS = (
         "arm64",
         "qemu-aarch64",
         explained={
-            "tests/ring/test_semaphore.py::test_libc_waiter_is_woken_despite_zero_count": (
+            "tests/ring/test_semaphore.py::test_post_wakes_waiter_if_waiter_count_is_zero": (
                 "The test waits for arm64's futex system call number to appear in /proc, but under qemu-user "
                 "/proc shows the host's number."
             )

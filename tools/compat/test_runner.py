@@ -61,7 +61,8 @@ def test_requirements_are_read_from_pyproject() -> None:
     assert not {"votequorum-ipc", "mypy"} & names
 
 
-def test_entry_point_uses_python_on_path(tmp_path: Path) -> None:
+def test_generated_cli_script_is_runnable(tmp_path: Path) -> None:
+    """The script finds its Python interpreter through PATH."""
     write_commands(ROOT / "pyproject.toml", tmp_path / "bin")
     path = f"{tmp_path / 'bin'}:{Path(sys.executable).parent}:/usr/bin:/bin"
     done = subprocess.run(

@@ -35,7 +35,7 @@ def events(*numbers: int) -> list[list[object]]:
 
 
 @pytest.mark.parametrize("numbers", [(0, 1, 2, 3, 4, 5), (2, 3, 4, 5), (2, 4, 5), (5,)])
-def test_history_may_start_later_than_log(numbers: tuple[int, ...]) -> None:
+def test_tracker_may_start_in_middle_of_log(numbers: tuple[int, ...]) -> None:
     assert gap(events(*numbers), LOG, until=6, lost=False) is None
 
 
@@ -62,7 +62,7 @@ def test_last_event_may_be_lost_in_crash() -> None:
     assert gap(events(1, 2), LOG, until=3.5, lost=False) is None
 
 
-def test_history_may_repeat_its_first_ring() -> None:
+def test_tracker_may_receive_first_ring_id_twice() -> None:
     """A history may start with a ring that is announced again later."""
     assert gap(events(2, 2, 4, 5), LOG, until=6, lost=False, starts_early=True) is None
     assert gap(events(2, 2, 2, 4, 5), LOG, until=6, lost=False, starts_early=True)

@@ -108,7 +108,7 @@ async def test_hook_runs_for_every_event(log: Path) -> None:
         assert log.read_text().splitlines() == [*lines, "stopped: unknown"]
 
 
-async def test_daemon_loss_counts_as_quorum_change(log: Path) -> None:
+async def test_quorum_hook_runs_when_daemon_is_lost(log: Path) -> None:
     async with simulated_cluster(nodes=3) as cluster, monitoring(cluster, LOG, "quorum"):
         await logged(log, "status: quorate")
         cluster.kill(1)
@@ -293,7 +293,7 @@ async def started(log: Path, **how: Any) -> AsyncIterator[tuple[Started, Simulat
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-async def test_signal_runs_final_hook_before_exit(log: Path, number: signal.Signals) -> None:
+async def test_hook_runs_before_exit_on_signal(log: Path, number: signal.Signals) -> None:
     async with started(log) as (process, _):
         process.send_signal(number)
 
@@ -383,7 +383,7 @@ def fake_ip(tmp_path: Path, log: Path) -> dict[str, str]:
         ("unknown", "", False, ""),
     ],
 )
-def test_only_first_node_holds_floating_address(
+def test_floating_address_goes_to_first_member(
     fake_ip: dict[str, str], log: Path, state: str, members: str, has: bool, done: str
 ) -> None:
     """Only the first node of a quorate partition holds the address."""
@@ -394,7 +394,7 @@ def test_only_first_node_holds_floating_address(
     assert log.read_text() == (f"{done} 192.0.2.10/24 dev eth0\n" if done else "")
 
 
-def test_floating_address_removed_on_error(fake_ip: dict[str, str], log: Path) -> None:
+def test_floating_address_is_removed_on_error(fake_ip: dict[str, str], log: Path) -> None:
     """The address is removed even if `ip address show` fails."""
     log.with_name("log.broken").touch()
     told = {"QUORUM_STATE": "unknown", "QUORUM_MEMBERS": "", "QUORUM_NODE_ID": ""}

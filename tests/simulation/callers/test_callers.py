@@ -54,7 +54,7 @@ def test_status_of_old_ring_is_not_returned(seed):
 @pytest.mark.parametrize(
     "seed", [*range(4), *(pytest.param(seed, marks=pytest.mark.thorough) for seed in range(4, 100))]
 )
-def test_random_callers_satisfy_invariants(seed):
+def test_invariants_hold_for_random_api_calls(seed):
     outcome = run(seed)
     assert outcome.violation is None, summary(outcome, CALLERS)
 
