@@ -4,11 +4,8 @@ from __future__ import annotations
 
 import array
 import contextlib
-import os
 import random
-import subprocess
-import sys
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 
 import pytest
 import trio
@@ -18,6 +15,7 @@ from harness.config import Config, Device
 from harness.daemon import Daemon
 from harness.waiting import DEADLINE, eventually
 from tests.conftest import AnyDaemon
+from tests.cpg_members import ECHO, ME, WHOLE, member, running
 from votequorum_ipc import (
     Cmap,
     Cpg,
@@ -42,24 +40,8 @@ from votequorum_ipc.cpg import MAX_MESSAGE_SIZE
 from votequorum_ipc.ipc import MAX_UNREAD_EVENT_BYTES, Connection, connect
 from votequorum_ipc.wire import cpg as wire
 
-ME = CpgAddress(1, os.getpid())
 OTHER = CpgAddress(1, 4242)
 """A made-up process. This works because corosync trusts the pid in the request."""
-
-WHOLE = wire.MAX_MSG_SIZE - 1024
-"""The longest message that the C library sends in one request."""
-
-
-@contextlib.asynccontextmanager
-async def member(group: str = "group") -> AsyncIterator[Cpg]:
-    """Yield a handle that has joined the group, and has consumed the event that reports the join."""
-    with fail_after(DEADLINE):
-        async with await Cpg.initialize() as cpg:
-            await cpg.join(group)
-            confchg = await cpg.next_event()
-            assert isinstance(confchg, CpgConfchg)
-            assert ME in confchg.joined
-            yield cpg
 
 
 @contextlib.asynccontextmanager
@@ -75,17 +57,6 @@ async def send_fragment(connection: Connection, type_: int, message: bytes, msgl
     """Send one fragment."""
     request = wire.PARTIAL_MCAST.encode(guarantee=wire.AGREED, msglen=msglen, type=type_, message=message)
     wire.PARTIAL_MCAST_RESPONSE.decode(await connection.request(request))
-
-
-@contextlib.contextmanager
-def running(daemon: Daemon, program: str) -> Iterator[subprocess.Popen[bytes]]:
-    """A Python program on the daemon's host, killed at the end of the block."""
-    command = daemon.host.command([sys.executable, "-c", program])
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
-        try:
-            yield process
-        finally:
-            process.kill()
 
 
 @all_backends()
@@ -162,19 +133,6 @@ async def test_misuse_raises_specific_errors(any_daemon: AnyDaemon) -> None:
             await joined.leave()
             with pytest.raises(Exist, match="once"):
                 await joined.join("another")
-
-
-ECHO = """
-from harness.cref import CCpg, CS_OK
-with CCpg() as c:
-    assert c.join(b"group") == CS_OK
-    while True:
-        c.dispatch(1)
-        for kind, *_, message in c.take():
-            if kind == "message" and message.endswith(b"?"):
-                assert c.mcast(message[::-1]) == CS_OK
-"""
-"""A member that uses libcpg, and replies to each message with the same bytes in reverse."""
 
 
 @all_backends()

@@ -11,7 +11,7 @@ import trio
 
 from harness.backends import all_backends, fail_after, settled
 from harness.waiting import DEADLINE
-from tests.test_cpg import ECHO, WHOLE, member, running
+from tests.cpg_members import ECHO, WHOLE, member, running
 from votequorum_ipc import (
     BadHandle,
     Cpg,

@@ -2,6 +2,7 @@
 
 import inspect
 import modulefinder
+import re
 import subprocess
 import sys
 import typing
@@ -79,3 +80,10 @@ def test_import_avoids_costly_modules():
     )
     imported = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     assert not {"asyncio", "pathlib", "votequorum_ipc.node.overview"}.intersection(imported)
+
+
+def test_test_modules_do_not_import_each_other():
+    """Shared code belongs in a support module, so that a test module can be moved or deleted."""
+    statement = re.compile(r"^ *(?:from|import) [\w. ]*\btest_.*", re.MULTILINE)
+    paths = [*Path(__file__).parent.rglob("*.py")]
+    assert [line for path in paths for line in statement.findall(path.read_text())] == []

@@ -7,7 +7,7 @@ import trio
 import trio.testing
 
 from harness.daemon import Daemon
-from tests.ipc.test_connection import set_flow_control
+from tests.ipc.support import set_flow_control
 from votequorum_ipc import NotExist, TryAgain, Votequorum, retry
 from votequorum_ipc.retry import FIRST_PAUSE, LONGEST_PAUSE
 

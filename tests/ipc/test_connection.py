@@ -16,6 +16,7 @@ from harness.backends import TASKS, AsyncFixture, all_backends, settled, task_gr
 from harness.daemon import Daemon
 from harness.waiting import eventually_async
 from tests.conftest import AnyDaemon
+from tests.ipc.support import GETINFO, GETINFO_SIZE, set_flow_control
 from tests.support import assert_no_leaks, open_resources
 from votequorum_ipc import DispatchFlags, NodelistNotification, QuorumNotification, TrackFlags
 from votequorum_ipc._runtime.backend import move_on_after
@@ -25,9 +26,6 @@ from votequorum_ipc.testing import simulated_cluster
 from votequorum_ipc.wire import quorum, reply_error, votequorum
 from votequorum_ipc.wire.parts import offset_of
 from votequorum_ipc.wire.setup import CONTROL_BLOCK, RING_HEADER
-
-GETINFO = votequorum.GETINFO.encode(nodeid=1)
-GETINFO_SIZE = votequorum.GETINFO_RESPONSE.fixed_size
 
 
 @contextlib.asynccontextmanager
@@ -40,21 +38,6 @@ async def _connection() -> AsyncIterator[Connection]:
 def connection(every_daemon: AnyDaemon) -> AsyncFixture:
     """A connection to the votequorum service, over each transport in turn."""
     return AsyncFixture(_connection)
-
-
-def set_flow_control(daemon: AnyDaemon, level: int) -> None:
-    """Set the flow control level in shared memory, as the daemon does when it can't accept requests."""
-    [directory] = daemon.connections()
-    for path in directory.iterdir():
-        if path.name == "qb-request-votequorum-header":
-            offset = offset_of(RING_HEADER, "flow_control")
-        elif path.name == "qb-control-votequorum":
-            offset = offset_of(CONTROL_BLOCK, "request.flow_control")
-        else:
-            continue
-        with path.open("r+b") as file:
-            file.seek(offset)
-            file.write(struct.pack("=i", level))
 
 
 @all_backends()

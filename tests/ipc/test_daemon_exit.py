@@ -16,7 +16,7 @@ from harness.config import Config
 from harness.daemon import Daemon
 from harness.waiting import eventually, eventually_async
 from tests.conftest import StartDaemon
-from tests.ipc.test_processes import in_child
+from tests.ipc.programs import in_child
 from tests.support import assert_no_leaks, error_code_of, give_many_votes, wait_for_queued_events
 from votequorum_ipc import CsErrorCode, ExpectedVotesNotification, Library, TrackFlags, Votequorum
 from votequorum_ipc.blocking import Votequorum as Blocking

@@ -12,9 +12,9 @@ import pytest
 import votequorum_ipc.ipc.diagnosis as diagnosis
 from harness.config import Config
 from harness.daemon import Daemon
+from harness.skipping import NOBODY
 from tests.cli.command import ENVIRONMENT
 from tests.conftest import StartDaemon
-from tests.ipc.test_refusals import NOBODY
 from votequorum_ipc import Library
 from votequorum_ipc.ipc import connect
 

@@ -24,7 +24,7 @@ import votequorum_ipc.ipc.identity as identity
 from harness.host import Host
 from harness.skipping import require_python_in_user_namespace
 from tests.cli.command import AS_NOBODY, COMMAND, ENVIRONMENT, NOBODY
-from tests.cli.test_serve import Served
+from tests.cli.served import Served
 from tests.support import assert_no_leaks
 from votequorum_ipc import Cmap, Library, NotSupported, Quorum, Security, Votequorum, cluster_status
 from votequorum_ipc.addresses import abstract

@@ -19,7 +19,7 @@ from harness.config import Config
 from harness.daemon import Daemon
 from harness.waiting import DEADLINE, eventually, eventually_async
 from tests.conftest import StartDaemon
-from tests.ipc.programs import run
+from tests.ipc.programs import in_child, run
 from tests.support import assert_no_leaks, open_resources
 from votequorum_ipc import (
     BadHandle,
@@ -29,21 +29,6 @@ from votequorum_ipc import (
     QuorumNotification,
     Votequorum,
 )
-
-
-def in_child(check: Callable[[], None]) -> None:
-    """Run `check` in a forked child, and fail if it raises an exception."""
-    pid = os.fork()
-    if pid == 0:
-        try:
-            check()
-        except BaseException:
-            import traceback
-
-            traceback.print_exc()
-            os._exit(1)
-        os._exit(0)
-    assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 0
 
 
 def in_thread(check: Callable[[], object]) -> None:

@@ -12,12 +12,10 @@ import votequorum_ipc
 from harness.backends import all_backends
 from harness.config import Config
 from harness.daemon import Daemon
-from harness.skipping import require_real_root
+from harness.skipping import NOBODY, require_real_root
 from tests.conftest import StartDaemon
 from tests.support import assert_no_leaks
 from votequorum_ipc import Cmap, InvalidParam, Library, NotSupported, Quorum, QuorumType, Votequorum
-
-NOBODY = 65534
 
 ASK = """
 import os, sys, trio

@@ -12,7 +12,7 @@ import trio.testing
 
 from harness.daemon import Daemon
 from harness.waiting import DEADLINE, eventually_async
-from tests.ipc.test_connection import GETINFO, GETINFO_SIZE, set_flow_control
+from tests.ipc.support import GETINFO, GETINFO_SIZE, set_flow_control
 from votequorum_ipc import Library, TooBig, TryAgain
 from votequorum_ipc.daemon import ServerConnection, Service, TransportName, open_server
 from votequorum_ipc.daemon.server import TRANSPORTS

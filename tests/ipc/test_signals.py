@@ -21,8 +21,8 @@ import pytest
 
 from harness.daemon import Daemon
 from harness.waiting import DEADLINE, eventually
+from tests.ipc.programs import in_child
 from tests.ipc.signals import signal_while_waiting
-from tests.ipc.test_processes import in_child
 from tests.support import assert_no_leaks
 from votequorum_ipc import (
     BadHandle,

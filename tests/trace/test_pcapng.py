@@ -14,7 +14,7 @@ from harness.skipping import skip_unavailable
 from votequorum_ipc.errors import MessageError
 from votequorum_ipc.trace.recording import read
 
-from .test_recording import VERSION_1, summary
+from .recordings import VERSION_1, summary
 
 ETHERNET = 1
 USER0 = 147

@@ -22,6 +22,8 @@ from votequorum_ipc.trace.messages import Client, Program, SeenCall, SeenEvent, 
 from votequorum_ipc.trace.recording import Recorder, read
 from votequorum_ipc.wire import cpg, votequorum
 
+from .recordings import VERSION_1, summary
+
 TOOL = Program(17, "corosync-quorumtool", "corosync-quorumtool -s", "bash < sshd, login alice")
 
 
@@ -56,25 +58,6 @@ def test_records_round_trip_in_order(tmp_path):
     assert found[0].client.program == TOOL
     assert (found[0].request, found[0].answer, found[0].seconds) == (b"request", b"answer", 0.5)
     assert (found[3].client.program.name, found[3].text) == ("a" * 40, "was refused")
-
-
-def summary(records):
-    """The records as values that can be compared."""
-    return [
-        (
-            type(each),
-            each.at,
-            each.client.program,
-            each.client.service,
-            *(getattr(each, n, None) for n in FIELDS),
-        )
-        for each in records
-    ]
-
-
-FIELDS = ("request", "answer", "data", "text")
-VERSION_1 = Path(__file__).with_name("version-1.pcap")
-"""Written by release 98f369c0 while `corosync-quorumtool -e 1` ran."""
 
 
 def editcap(source, *options, packets=()):
