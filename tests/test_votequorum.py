@@ -310,7 +310,9 @@ def test_blocking_call_can_be_retried(any_shm_daemon):
         with pytest.raises(TryAgain, match="busy"):
             blocking.retry(getinfo, 1, timeout=0)
         assert blocking.retry(getinfo, 1).node_id == 1
+        refusals.append(TryAgain("busy again"))
         assert blocking.retry(getinfo, 1, timeout=None).node_id == 1
+        assert not refusals
 
 
 def test_types_with_nodeid_have_node_id_alias():

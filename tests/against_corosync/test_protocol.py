@@ -18,6 +18,7 @@ from harness.config import Config, Device, Node
 from harness.cref import CS_OK, CMap, CQuorum, CVotequorum
 from harness.cref.votequorum import knows_extra_info
 from harness.daemon import Daemon
+from harness.host import abstract_address
 from harness.waiting import eventually
 from tests.conftest import StartCluster, StartDaemon
 from votequorum_ipc.errors import CsErrorCode
@@ -62,12 +63,12 @@ class RawConnection:
         stems = (self.setup.request, self.setup.response, self.setup.event)
         self.request, self.response, self.event = (Ring.open(s, self.setup.max_msg_size) for s in stems)
 
-    def send(self, message: bytes, *, doorbell: bool = True) -> None:
+    def send(self, message: bytes, *, notification_byte: bool = True) -> None:
         assert self.request.write(message)
-        if doorbell:
-            self.ring_doorbell()
+        if notification_byte:
+            self.send_notification_byte()
 
-    def ring_doorbell(self) -> None:
+    def send_notification_byte(self) -> None:
         self.socket.send(b"!")
 
     def answer(self) -> bytes:
@@ -147,7 +148,7 @@ def test_shm_directory_is_not_world_readable(shm_daemon: Daemon) -> None:
         assert {path.stat().st_mode & 0o7777 for path in directory.iterdir()} == {0o600}
 
 
-# --- rings and their doorbell ---
+# --- rings and notification bytes ---
 
 
 def test_libqb_shrinks_two_ring_header_files(shm_daemon: Daemon) -> None:
@@ -180,7 +181,7 @@ def test_only_events_send_a_notification_byte(shm_daemon: Daemon) -> None:
 def test_daemon_hangs_without_notification_byte(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config())
     with RawConnection(daemon) as bare, RawConnection(daemon) as other:
-        bare.send(GETINFO, doorbell=False)
+        bare.send(GETINFO, notification_byte=False)
         bare.send(GETINFO)
         bare.answer()
         bare.answer()
@@ -188,13 +189,13 @@ def test_daemon_hangs_without_notification_byte(start_daemon: StartDaemon) -> No
         # The daemon waits in poll for the byte; this is visible only because it has nothing else to do.
         eventually(lambda: not daemon.answers(), otherwise="the daemon answers no client")
         assert other.response.read() is None
-        bare.ring_doorbell()
+        bare.send_notification_byte()
         assert reply_error(other.answer()) == CS_OK
 
 
 def test_extra_notification_byte_is_ignored(shm_daemon: Daemon) -> None:
     with RawConnection(shm_daemon) as bare:
-        bare.ring_doorbell()
+        bare.send_notification_byte()
         bare.send(GETINFO)
         assert reply_error(bare.answer()) == CS_OK
         bare.send(GETINFO)
@@ -263,18 +264,30 @@ def test_disconnect_request_closes_connection(shm_daemon: Daemon) -> None:
 # --- sockets ---
 
 
+def sent_counters(path: Path) -> tuple[int, int, int]:
+    """Return a control file's counters for requests, responses and events."""
+    block = CONTROL_BLOCK.parse(path.read_bytes())
+    return block.request.sent, block.response.sent, block.event.sent
+
+
 def test_unread_events_are_counted_in_control_file(socket_daemon: Daemon) -> None:
     with opened(socket_daemon) as (client, directory):
         path = directory / "qb-control-votequorum"
-
-        def sent() -> tuple[int, int, int]:
-            block = CONTROL_BLOCK.parse(path.read_bytes())
-            return block.request.sent, block.response.sent, block.event.sent
-
         assert client.trackstart() == CS_OK
-        assert sent() == (0, 0, 2)
+        # The daemon increments a counter after sending.
+        eventually(lambda: sent_counters(path) == (0, 0, 2))
         client.take()
-        assert sent() == (0, 0, 0)
+        assert sent_counters(path) == (0, 0, 0)
+
+
+def test_daemon_counts_requests_and_responses(socket_daemon: Daemon) -> None:
+    """This client leaves the control file alone, so the counters show only the daemon's changes."""
+    connection, setup = handshake(socket_daemon, CONNECTION_REQUEST.encode(max_msg_size=8192))
+    with connection, socket_daemon.namespace(), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as requests:
+        requests.bind(abstract_address(f"{setup.response}-response"))
+        requests.connect(abstract_address(f"{setup.response}-request"))
+        requests.send(GETINFO)
+        eventually(lambda: sent_counters(Path(setup.request)) == (-1, 1, 0))
 
 
 def test_datagram_sockets_use_abstract_names(

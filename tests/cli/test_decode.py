@@ -41,14 +41,14 @@ def test_all_services_are_tried_by_default():
     assert {line.split()[0] for line in headings(result)} == {"votequorum", "cpg"}
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", None])
 def test_file_encoding_is_detected(tmp_path, encoding):
     """The file may be hex in UTF-16 or in UTF-8 with a byte order mark, or raw bytes."""
     path = tmp_path / "dump.txt"
-    path.write_bytes(f"{SETEXPECTED.hex(' ')}\r\n".encode(encoding))
-    assert decode("", "votequorum", str(path)).exit_code == 0
-    path.write_bytes(SETEXPECTED)
-    assert decode("", "votequorum", str(path)).exit_code == 0
+    path.write_bytes(f"{SETEXPECTED.hex(' ')}\r\n".encode(encoding) if encoding else SETEXPECTED)
+    result = decode("", "votequorum", str(path))
+    assert result.exit_code == 0
+    assert headings(result) == ["votequorum setexpected request: setexpected(expected votes 5)"]
 
 
 @pytest.mark.parametrize(

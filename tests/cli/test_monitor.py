@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import json
+import secrets
 import signal
 import subprocess
 import sys
@@ -23,9 +24,11 @@ from harness.cluster import Cluster, three_nodes
 from harness.config import Config, Device
 from harness.cref import CS_OK, CQuorum, CVotequorum
 from harness.daemon import Daemon
-from harness.waiting import DEADLINE, eventually
+from harness.waiting import DEADLINE, eventually, eventually_async
 from tests.conftest import StartCluster, StartDaemon
 from votequorum_ipc.cli import monitor
+from votequorum_ipc.cluster import ClusterConfig
+from votequorum_ipc.daemon.simulation import open_simulation
 from votequorum_ipc.node.notices import notice
 from votequorum_ipc.testing import simulated_cluster_in_thread
 
@@ -238,16 +241,30 @@ def test_reconnects_after_corosync_restart(start_daemon: StartDaemon, tmp_path: 
     assert monitor.errors() == ""
 
 
-def test_keeps_running_if_daemon_is_down() -> None:
-    words = ("monitor", "--json", "--address", "@nothing-listens-here")
-    with start(*words, stdout=subprocess.PIPE) as process:
-        assert process.stdout
-        line = json.loads(process.stdout.readline())
-        assert process.poll() is None
-        process.send_signal(signal.SIGINT)
-        assert process.wait(DEADLINE) == 0
-    assert line["event"] == "lost"
-    assert "nothing is listening on the abstract socket 'nothing-listens-here'" in line["error"]["message"]
+async def test_connects_once_daemon_starts(tmp_path):
+    """If nothing is listening at first, `monitor` reports that and retries."""
+    address = f"@late-{secrets.token_hex(8)}-{{service}}"
+    log = tmp_path / "output"
+
+    def lines():
+        return [json.loads(line) for line in log.read_text().split("\n")[:-1]]
+
+    async with open_simulation(ClusterConfig.of(1), address=lambda _: address) as simulation:
+        with (
+            log.open("wb") as output,
+            start("monitor", "--json", "--address", address, stdout=output) as process,
+        ):
+            try:
+                await eventually_async(lines)
+                assert lines()[0]["event"] == "lost"
+                assert "nothing is listening on the abstract socket 'late-" in lines()[0]["error"]["message"]
+                simulation.up(1)
+                await eventually_async(lambda: lines()[-1].get("quorate"))
+                simulation.kill(1)
+                await eventually_async(lambda: lines()[-1]["event"] == "lost")
+            finally:
+                process.send_signal(signal.SIGINT)
+            assert process.wait(DEADLINE) == 0
 
 
 def test_sigint_exits_0_quietly(daemon: Daemon, tmp_path: Path) -> None:

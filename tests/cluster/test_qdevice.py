@@ -236,6 +236,7 @@ def test_master_wins_flag_can_be_cleared() -> None:
     cluster.kill(2, 3, 4, 5)
     poll(cluster, conn)
     master_wins(cluster, conn)
+    assert quorate(cluster) == {1}
     master_wins(cluster, conn, allow=False)
     assert quorate(cluster) == set()
 
@@ -296,6 +297,7 @@ def test_unregister_completes_sync() -> None:
     cluster = pair()
     conn = live_device(cluster, 1)
     cluster.kill(2)
+    assert cluster.is_synchronising(1)
     cluster.request(conn, QdeviceUnregister(DEVICE))
     assert not cluster.is_synchronising(1)
 
@@ -304,6 +306,7 @@ def test_sync_ends_when_node_with_device_dies() -> None:
     cluster = cluster_of(3, device=ONE_VOTE)
     live_device(cluster, 1)
     cluster.kill(3)
+    assert cluster.is_synchronising(2)
     cluster.kill(1)
     assert not cluster.is_synchronising(2)
 

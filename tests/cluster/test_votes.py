@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from votequorum_ipc.cluster import Cluster, ClusterConfig, NodeConfig, SetExpected, TieBreaker
+from votequorum_ipc.cluster import Cluster, ClusterConfig, NodeConfig, SetExpected, SetVotes, TieBreaker
 from votequorum_ipc.errors import CsErrorCode
 from votequorum_ipc.types import InfoFlags, NodeState
 
@@ -306,11 +306,14 @@ def test_downscale_is_disabled_by_default() -> None:
     assert info(left, 1) == info(killed, 1)
 
 
-def test_stored_expected_votes_are_read_at_startup() -> None:
-    cluster = Cluster(ClusterConfig.of(3, expected_votes_tracking=True))
-    cluster.disks[1].tracked_expected_votes = 7
-    cluster.up(1)
+@pytest.mark.parametrize(("tracking", "expected"), [(False, 3), (True, 7)])
+def test_stored_expected_votes_survive_restart(tracking: bool, expected: int) -> None:
+    cluster = cluster_of(3, expected_votes_tracking=tracking)
+    assert error(cluster, 1, SetVotes(1, 5)) is CsErrorCode.OK
     assert info(cluster, 1).node_expected_votes == 7
+    cluster.kill(1, 2, 3)
+    cluster.up(1)
+    assert info(cluster, 1).node_expected_votes == expected
 
 
 def test_expected_votes_are_stored_on_disk() -> None:

@@ -62,11 +62,11 @@ class HostileClient:
             assert ring.write(request)
         finally:
             ring.close()
-        self.ring_doorbell()
+        self.send_notification_bytes()
         return self
 
-    def ring_doorbell(self, times: int = 1) -> None:
-        self.socket.send(bytes(times))
+    def send_notification_bytes(self, count: int = 1) -> None:
+        self.socket.send(bytes(count))
 
     async def wait_closed(self) -> None:
         """Wait for the server to close the connection, and check that the connection's directory is gone."""

@@ -28,7 +28,7 @@ from votequorum_ipc import CsError, Votequorum
 from votequorum_ipc.addresses import abstract
 from votequorum_ipc.daemon import listener
 from votequorum_ipc.ipc import Connection, connect
-from votequorum_ipc.ring.buffer import Ring, ring_words
+from votequorum_ipc.ring.buffer import Ring, chunk_words, ring_words
 from votequorum_ipc.testing import SimulatedCluster, simulated_cluster
 from votequorum_ipc.types import TransportName
 from votequorum_ipc.wire import SERVICES, Kind
@@ -112,7 +112,7 @@ async def test_corrupt_ring_drops_only_its_client(
 ) -> None:
     await assert_served(good_client)
     CORRUPTIONS[corruption](hostile)
-    hostile.ring_doorbell()
+    hostile.send_notification_bytes()
     await hostile.wait_closed()
     await assert_served(good_client)
 
@@ -131,7 +131,7 @@ HARMLESS_CHANGES: dict[str, Callable[[HostileClient], Any]] = {
     "other paths": lambda hostile: hostile.poke("request", "data_path", b"/etc/passwd\0"),
     "changed flow control": lambda hostile: hostile.poke("request", "flow_control", words(1)),
     "a changed reference count": lambda hostile: hostile.poke("response", "ref_count", words(0xFFFFFFFF)),
-    "doorbells without requests": lambda hostile: hostile.ring_doorbell(200),
+    "notification bytes without requests": lambda hostile: hostile.send_notification_bytes(200),
     "extra files": lambda hostile: (hostile.directory / "mine").write_bytes(b""),
     "a file removed": lambda hostile: Path(hostile.file("event")).unlink(),
     "a file replaced": lambda hostile: Path(hostile.file("event")).rename(hostile.file("request")),
@@ -151,7 +151,7 @@ async def test_server_tolerates_corrupt_ring_metadata(
         HARMLESS_CHANGES[change](hostile)
         for _ in range(3):
             assert ring.write(GETINFO)
-            hostile.ring_doorbell()
+            hostile.send_notification_bytes()
             await assert_served(good_client)
             assert wire.GETINFO_RESPONSE.decode(responses.read() or b"").nodeid == 1
     finally:
@@ -165,7 +165,7 @@ async def test_one_wakeup_byte_serves_all_requests(hostile: HostileClient, good_
     try:
         for _ in range(60):
             assert ring.write(GETINFO)
-        hostile.ring_doorbell()
+        hostile.send_notification_bytes()
         await assert_served(good_client)
         with trio.fail_after(DEADLINE):
             answers = 0
@@ -182,19 +182,15 @@ async def test_response_is_retried_if_ring_is_full(hostile: HostileClient, good_
     """The server isn't notified when the response ring has space again, so it has to retry periodically."""
     ring = Ring.open(hostile.response.request, 8192)
     responses = Ring.open(hostile.response.response, 8192)
-    asked = answered = 0
+    capacity = (WORDS - 1) // chunk_words(wire.GETINFO_RESPONSE.fixed_size)
     try:
-        while ring.write(GETINFO):
-            asked += 1
-            hostile.ring_doorbell()
-            if asked == 100:
-                break
+        for _ in range(capacity + 1):
+            assert ring.write(GETINFO)
+            hostile.send_notification_bytes()
+        await eventually_async(lambda: ring.queued() == 0)
         await assert_served(good_client)
-        with trio.fail_after(DEADLINE):
-            while answered < asked:
-                await trio.sleep(0.001)
-                while responses.read() is not None:
-                    answered += 1
+        assert len([*iter(responses.read, None)]) == capacity
+        await eventually_async(responses.read)
     finally:
         ring.close()
         responses.close()
@@ -359,7 +355,7 @@ async def test_datagrams_from_another_user_are_dropped(
 
 async def test_extra_bytes_on_setup_socket_are_ignored(sockets: SimulatedCluster) -> None:
     good_client, hostile = await sockets.connect(1), await HostileClient.connect(sockets)
-    hostile.ring_doorbell(200)
+    hostile.send_notification_bytes(200)
     await assert_served(good_client)
     with datagram(hostile) as sock:
         sock.send(GETINFO)
@@ -490,7 +486,7 @@ async def _corrupt_rings(
         for field, value in fields.items():
             hostile.poke(way, field, words(value))
         hostile.write(hostile.file(way, "data"), 0, data)
-        hostile.ring_doorbell()
+        hostile.send_notification_bytes()
         await assert_served(good_client)
         cluster.kill(3)
         await assert_served(good_client)
@@ -536,7 +532,7 @@ async def test_late_wakeup_byte_is_consumed(hostile: HostileClient) -> None:
     assert ring.write(GETINFO)
     ring.close()
     for _ in range(2):
-        hostile.ring_doorbell()
+        hostile.send_notification_bytes()
         await eventually_async(lambda: not unread(hostile.socket))
     answers = Ring.open(hostile.response.response, hostile.response.max_msg_size)
     assert answers.read()

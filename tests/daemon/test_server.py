@@ -173,8 +173,9 @@ async def test_flood_does_not_starve_other_client(echo: Echo) -> None:
         async with trio.open_nursery() as nursery:
             for _ in range(50):
                 nursery.start_soon(flood)
-            for _ in range(100):
-                await other.request(message(24))
+            with trio.fail_after(DEADLINE):
+                for number in range(100):
+                    assert await other.request(message(32, number)) == message(32, number)
             flooding = False
 
 
@@ -192,22 +193,19 @@ async def test_invalid_requests_are_rejected(server: Server) -> None:
 
 
 async def test_events_are_not_lost_if_ring_is_full() -> None:
-    class Flood(Echo):
-        name = "flood"
-
-        def process(self, client: ServerConnection, request: bytes) -> None:
-            client.respond(message(8000, 1))
-            # The client isn't expecting these events, so it hasn't reserved any space for them.
-            for _ in range(100):
-                client.notify(message(8000, 2))
-
+    """The events that don't fit into the ring are sent later, in order."""
+    events = [message(8000, number) for number in range(100)]
+    service = Echo()
     async with open_server(transport="shm") as server:
-        server.listen(Flood(), ADDRESS)
-        async with await connect("flood", address=ADDRESS) as connection:
+        server.listen(service, ADDRESS)
+        async with await connect("echo", address=ADDRESS) as connection:
+            [client] = service.clients
             for _ in range(3):
-                assert await connection.request(message(24)) == message(8000, 1)
+                for event in events:
+                    client.notify(event)
+                assert 0 < connection.queued_events() < len(events)
                 with trio.fail_after(DEADLINE):
-                    assert [await connection.next_event() for _ in range(100)] == [message(8000, 2)] * 100
+                    assert [await connection.next_event() for _ in events] == events
 
 
 # --- access ---
@@ -262,8 +260,8 @@ async def test_stale_socket_file_is_replaced(server: Server, tmp_path: Path) -> 
     with socket.socket(socket.AF_UNIX) as stale:
         stale.bind(str(tmp_path / "echo"))
     server.listen(Echo(), tmp_path / "echo")
-    async with await connect("echo", address=tmp_path / "echo"):
-        pass
+    async with await connect("echo", address=tmp_path / "echo") as connection:
+        assert await connection.request(message(24)) == message(24)
 
 
 async def test_address_in_use_raises_busy(server: Server, tmp_path: Path) -> None:

@@ -117,9 +117,17 @@ def running(host: Host, program: str) -> Iterator[IO[str]]:
             process.kill()
 
 
-@pytest.mark.skipif(not Path("/etc/corosync/corosync.conf").exists(), reason="it then says something else")
+AS_ON_A_CLUSTER_NODE = """
+from votequorum_ipc.ipc import diagnosis
+diagnosis._shares_network_with_init = lambda: True
+diagnosis._is_in_a_container = lambda: False
+diagnosis._COROSYNC_CONF = diagnosis.__file__  # any file that exists
+"""
+"""The advice in the error message depends on the machine. The guide shows the advice for a cluster node."""
+
+
 def test_watch_example_reports_missing_corosync(host: Host) -> None:
-    with running(host, block("watch-in-asyncio")) as output:
+    with running(host, AS_ON_A_CLUSTER_NODE + block("watch-in-asyncio")) as output:
         assert output.readline() == block("watch-in-asyncio", "console")
 
 

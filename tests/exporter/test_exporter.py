@@ -333,6 +333,7 @@ def test_address_must_include_service_name() -> None:
     """The address must contain `{service}` or end in a service name."""
     result = run_cli("exporter", "--address", "@leads-to-one-service")
     assert (result.returncode, result.stdout, result.stderr.count("\n")) == (1, "", 1)
+    assert "from '@leads-to-one-service'; use a {service} placeholder" in result.stderr
 
 
 def test_port_in_use_exits_1() -> None:

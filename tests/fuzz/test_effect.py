@@ -159,10 +159,11 @@ def test_silent_server_causes_timeout(transport: Any) -> None:
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-def test_split_handshake_is_reassembled(transport: Any) -> None:
-    # The server sends the whole response and disconnects, sometimes before the client has opened the files.
+def test_calls_fail_if_server_quits_after_handshake(transport: Any) -> None:
     script = ServerScript(transport, cut=CONNECTION_RESPONSE.fixed_size)
-    assert any(set(hostile_server.run_client(script, "votequorum")) == {"Library"} for _ in range(30))
+    runs = (hostile_server.run_client(script, "votequorum") for _ in range(30))
+    # In about a quarter of the runs, the files are gone before the client opens them, so it makes no calls.
+    assert set(next(filter(None, runs))) == {"Library"}
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import random
 import subprocess
 import sys
@@ -15,6 +16,7 @@ from hypothesis.control import current_build_context
 from hypothesis.vendor.pretty import RepresentationPrinter, pretty
 
 from fuzz.known import Known, features
+from votequorum_ipc import Quorum, Votequorum
 from votequorum_ipc.cluster import Cluster, ClusterConfig
 from votequorum_ipc.errors import MessageError
 from votequorum_ipc.strategies import (
@@ -52,7 +54,7 @@ from votequorum_ipc.strategies.messages import MESSAGES, layouts
 from votequorum_ipc.strategies.mutations import mutation_sites
 from votequorum_ipc.strategies.rings import Write
 from votequorum_ipc.strategies.steps import HONEST_SIZE, Close, Connect, Poke, Send, Step, Truncate
-from votequorum_ipc.wire import Kind, votequorum
+from votequorum_ipc.wire import SERVICES, Kind, votequorum
 
 many = settings(max_examples=60, deadline=None)
 some = settings(max_examples=20, deadline=None)
@@ -85,12 +87,12 @@ def test_almost_valid_frame_has_one_mutation(case: AlmostValid) -> None:
     assert len(false) == len(true)
     differing = {index for index in range(len(true)) if true[index] != false[index]}
     assert differing
-    [place] = [
-        place
+    mutated = [
+        place.name
         for place in mutation_sites(case.layout, true)
-        if place.name == case.field and differing <= set(range(place.start, place.start + place.size))
+        if differing <= set(range(place.start, place.start + place.size))
     ]
-    assert place.name == case.field
+    assert mutated.count(case.field) == 1
 
 
 @pytest.mark.thorough
@@ -147,9 +149,10 @@ def test_arbitrary_bytes_shrink_to_empty() -> None:
 @pytest.mark.parametrize("services", [("quorum",), ("cmap", "cfg")])
 @pytest.mark.parametrize("kind", Kind)
 def test_select_by_service_and_kind(services: tuple[str, ...], kind: Kind) -> None:
-    for service, layout in layouts(services=services, kinds=(kind,)):
-        assert service.name in services
-        assert layout.kind is kind
+    selected = layouts(services=services, kinds=(kind,))
+    expected = {(name, layout) for name in services for layout in SERVICES[name] if layout.kind is kind}
+    assert expected
+    assert {(service.name, layout) for service, layout in selected} == expected
 
 
 def test_select_by_message_name() -> None:
@@ -240,11 +243,17 @@ def test_shrunk_case_ends_with_failing_step() -> None:
     assert (type(attack[0]), type(attack[-1])) == (Connect, Truncate)
 
 
-@given(attacks())
+KILLNODE, TRYSHUTDOWN = (number.to_bytes(4, sys.byteorder) for number in (2, 3))
+"""The ids of cfg's shutdown requests, from corosync's ipc_cfg.h."""
+SHUTDOWN = (Connect(0, "cfg"), Send(0, KILLNODE + bytes(12)), Send(0, TRYSHUTDOWN + bytes(12)))
+
+
+@given(attacks(services="cfg", conversations=[SHUTDOWN]))
 @some
 def test_shutdown_requests_are_not_generated(steps: tuple[Step, ...]) -> None:
+    """They are omitted even from a recorded conversation that the attack replays."""
     assert isinstance(steps[0], Connect)
-    assert without_excluded(steps) == steps
+    assert not {step.data[:4] for step in steps if isinstance(step, Send)} & {KILLNODE, TRYSHUTDOWN}
 
 
 @given(attacks(damage=False))
@@ -307,13 +316,11 @@ def test_request_to_wrong_service_is_named_by_id() -> None:
 
 @given(call_sequences())
 @some
-def test_generated_argument_names_are_valid(sequence: tuple[Call, ...]) -> None:
-    import votequorum_ipc
-
+def test_generated_calls_match_signatures(sequence: tuple[Call, ...]) -> None:
+    """No argument is unknown, and no required argument is missing."""
     for call in sequence:
-        handle = {"votequorum": votequorum_ipc.Votequorum, "quorum": votequorum_ipc.Quorum}[call.service]
-        code = getattr(handle, call.method).__code__
-        assert set(call.arguments) <= set(code.co_varnames[: code.co_argcount])
+        client = {"votequorum": Votequorum, "quorum": Quorum}[call.service]
+        inspect.signature(getattr(client, call.method)).bind("self", **call.arguments)
 
 
 @given(st.data())

@@ -25,4 +25,6 @@ def test_server_listens_on_custom_address(tmp_path: Path) -> None:
     with hostile_server(ServerScript(), f"{tmp_path}/{{service}}") as address:
         assert answers(address, [GETQUORATE]) == [False]
         assert answers(address, [Call(0, "votequorum", "setvotes", {"nodeid": 1, "votes": 1})]) == [None]
+        assert (tmp_path / "quorum").is_socket()
     assert answers(address, [GETQUORATE]) == [Refusal("Library")]
+    assert [*tmp_path.iterdir()] == []

@@ -2,20 +2,27 @@
 
 from __future__ import annotations
 
+import errno
+import socket
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+import trio
+import trio.testing
 
 import votequorum_ipc
 from harness.backends import all_backends
 from harness.config import Config
 from harness.daemon import Daemon
 from harness.skipping import NOBODY, require_real_root
+from harness.waiting import DEADLINE
 from tests.conftest import StartDaemon
 from tests.support import assert_no_leaks
-from votequorum_ipc import Cmap, InvalidParam, Library, NotSupported, Quorum, QuorumType, Votequorum
+from votequorum_ipc import Access, Cmap, InvalidParam, Library, NotSupported, Quorum, QuorumType, Votequorum
+from votequorum_ipc.ipc import connect
+from votequorum_ipc.wire.setup import CONNECTION_RESPONSE
 
 ASK = """
 import os, sys, trio
@@ -112,3 +119,29 @@ async def test_unknown_transport_is_not_supported(daemon: Daemon, monkeypatch: p
     monkeypatch.setattr(votequorum_ipc.ipc.opening, "TRANSPORTS", {})
     with assert_no_leaks(), pytest.raises(NotSupported, match="uses unknown transport"):
         await Votequorum.initialize()
+
+
+@pytest.mark.parametrize("split_at", [1, 24, -1])
+async def test_split_handshake_response_is_reassembled(split_at):
+    """The client can only report the server's error code after it has read both parts."""
+    refusal = CONNECTION_RESPONSE.encode(
+        error=-errno.EACCES,
+        connection_type=0,
+        max_msg_size=0,
+        connection=0,
+        request="",
+        response="",
+        event="",
+    )
+
+    async def respond():
+        for part in (refusal[:split_at], refusal[split_at:]):
+            await trio.testing.wait_all_tasks_blocked()
+            server.sendall(part)
+
+    client, server = socket.socketpair()
+    with server, trio.fail_after(DEADLINE):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(respond)
+            with pytest.raises(Access):
+                await connect("votequorum", address=client)

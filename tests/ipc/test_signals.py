@@ -246,8 +246,8 @@ def test_finalize_in_signal_handler_stops_dispatch(daemon, client):
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 @pytest.mark.parametrize("method", ["next_event", "next_event_nowait", "events", "dispatch"])
-def test_interrupts_lose_at_most_one_event(shm_daemon, method):
-    """Of all the points at which the call can be interrupted, at most one loses the event."""
+def test_interrupt_does_not_lose_queued_event(shm_daemon, method):
+    """Only `dispatch` may lose the event, at a single point after it has taken the event from the queue."""
     events, lost = [], 0
     with Votequorum.initialize(nodelist_notify=events.append) as vq:
         take = {
@@ -268,7 +268,7 @@ def test_interrupts_lose_at_most_one_event(shm_daemon, method):
             if not was_raised:
                 break
     assert place > 20
-    assert lost <= 1  # the return from deque.popleft()
+    assert lost <= (1 if method == "dispatch" else 0)
 
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")

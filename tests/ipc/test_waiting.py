@@ -15,6 +15,7 @@ import trio.testing
 from harness.backends import TASKS, all_backends, fail_after, settled, task_group
 from harness.waiting import DEADLINE, eventually, eventually_async
 from tests.ipc.server_thread import DEFERRED, DeferringService, request, serving_in_thread, threaded_server
+from tests.support import assert_no_leaks
 from votequorum_ipc import BadHandle, Library
 from votequorum_ipc._runtime import blocking_backend
 from votequorum_ipc.daemon import open_server
@@ -89,21 +90,32 @@ async def test_response_is_not_lost_if_other_task_polls(
             nursery.cancel_scope.cancel()
 
 
-async def test_close_right_after_cancel_does_not_raise() -> None:
-    """The cancelled task must not use a file descriptor that has been closed."""
+async def test_close_right_after_cancel_is_clean() -> None:
+    """The task wakes up after the close. It must raise `Cancelled`, and not use a closed file descriptor."""
     service, address = DeferringService(), f"@held-{secrets.token_hex(8)}"
-    async with open_server(transport="shm") as server:
-        server.listen(service, address)
-        connection: Connection = await connect("held", address=address)
-        connection.fileno()
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(connection.next_event)
-            await trio.testing.wait_all_tasks_blocked()
-            nursery.cancel_scope.cancel()
-            # An event arrives just as the task is cancelled.
-            service.notify_all()
-            connection.queued_events()
-            await connection.aclose()
+    raised = []
+
+    async def wait_for_event() -> None:
+        try:
+            await connection.next_event()
+        except BaseException as error:
+            raised.append(type(error))
+            raise
+
+    with assert_no_leaks():
+        async with open_server(transport="shm") as server:
+            server.listen(service, address)
+            connection: Connection = await connect("held", address=address)
+            connection.fileno()
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(wait_for_event)
+                await trio.testing.wait_all_tasks_blocked()
+                nursery.cancel_scope.cancel()
+                # An event arrives just as the task is cancelled.
+                service.notify_all()
+                assert connection.queued_events() == 1
+                await connection.aclose()
+    assert raised == [trio.Cancelled]
 
 
 @pytest.mark.parametrize("closed_before", [False, True])

@@ -116,9 +116,11 @@ def test_refcount_includes_reader_and_writer(stem: str) -> None:
 
 def test_close_and_unlink_are_idempotent(stem: str) -> None:
     ring = Ring.create(stem, MESSAGE_SIZE)
+    assert all(map(os.path.exists, ring.paths))
     for _ in range(2):
         ring.close()
         ring.unlink()
+        assert not any(map(os.path.exists, ring.paths))
 
 
 @pytest.mark.parametrize("field", ["write_pt", "read_pt"])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import json
 import math
 from contextlib import aclosing
@@ -10,7 +11,7 @@ from typing import NoReturn
 import pytest
 import trio
 import trio.testing
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from harness.backends import all_backends
@@ -261,13 +262,23 @@ JSON = st.recursive(
 
 
 @few
-@given(MESSAGES, st.dictionaries(st.sampled_from(["says", "id", "ring", "sent", "terms"]), JSON), st.binary())
-def test_decoding_invalid_message_does_not_raise(
-    message: Message, changed: dict[str, object], raw: bytes
-) -> None:
-    for text in (raw, json.dumps(json.loads(encode(message)) | changed).encode()):
-        heard = decode(text)
-        assert heard is None or heard.terms.quiet_period < math.inf
+@given(MESSAGES, st.dictionaries(st.sampled_from(["says", "id", "ring", "sent", "terms"]), JSON))
+def test_decode_returns_none_or_valid_message(message: Message, changed: dict[str, object]) -> None:
+    """A field with a random value may happen to be valid."""
+    heard = decode(json.dumps(json.loads(encode(message)) | changed).encode())
+    if heard is not None:
+        assert all(0 <= seconds < math.inf for seconds in (heard.sent, *dataclasses.astuple(heard.terms)))
+        assert decode(encode(heard)) == heard
+
+
+@few
+@given(st.binary(max_size=30))
+@example(b"{}")
+@example(b"[]")
+@example(b"\xff")
+@example(b"[" * 100_000)
+def test_decode_rejects_arbitrary_bytes(raw: bytes) -> None:
+    assert decode(raw) is None
 
 
 @pytest.mark.parametrize(

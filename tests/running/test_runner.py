@@ -88,7 +88,7 @@ async def test_lock_is_released_after_each_run() -> None:
 async def test_task_is_stopped_at_deadline(near_deadline: float) -> None:
     permit = ScriptedPermit(Permission(near_deadline, "for a moment"))
     assert await permit.run(None, "done") == "done"
-    assert [each for each in permit.heard if each != "starts"] == ["ended", "ended for good", "closed"]
+    assert permit.heard == ["starts", "ended", "starts", "ended for good", "closed"]
 
 
 @in_each_loop

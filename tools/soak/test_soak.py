@@ -58,8 +58,11 @@ def test_last_event_may_be_lost_in_crash() -> None:
     assert gap(events(1, 2, 4), LOG, until=6, lost=True) is None
     # The daemon sent an event, but died before logging it.
     assert gap([*events(4, 5), ["quorum", "1.6", True, [1]]], LOG, until=6, lost=True) is None
-    # Events logged after the end do not belong to the history.
+
+
+def test_events_logged_after_end_are_not_expected() -> None:
     assert gap(events(1, 2), LOG, until=3.5, lost=False) is None
+    assert gap(events(1, 2), LOG, until=6, lost=False)
 
 
 def test_tracker_may_receive_first_ring_id_twice() -> None:
