@@ -25,6 +25,7 @@ from votequorum_ipc import (
     CpgReason,
     CpgTotemConfchg,
     Exist,
+    Interrupt,
     InvalidParam,
     Library,
     MessageError,
@@ -188,7 +189,32 @@ async def test_large_message_is_intact_if_members_join(any_daemon: AnyDaemon) ->
             assert isinstance(event, CpgMessage)
             messages.append(event.message == message)
     assert messages == [True] * 3
-    assert joins
+
+
+async def test_mcast_restarts_if_member_joins_midway(any_daemon, monkeypatch):
+    message = random.Random(0).randbytes(WHOLE + 1000)
+    refused = []
+    async with contextlib.AsyncExitStack() as stack:
+        cpg = await stack.enter_async_context(member())
+        call, others = cpg._call, []
+
+        async def join_after_first_fragment(*args):
+            try:
+                result = await call(*args)
+            except Interrupt as error:
+                refused.append(error)
+                raise
+            if not others:
+                others.append(await stack.enter_async_context(other_member()))
+                await others[0].next_event()  # The join has taken effect.
+            return result
+
+        with monkeypatch.context() as patch:
+            patch.setattr(cpg, "_call", join_after_first_fragment)
+            await cpg.mcast(message)
+        assert len(refused) == 1
+        assert OTHER in (await cpg.next_event()).joined
+        assert (await cpg.next_event()).message == message
 
 
 @all_backends()

@@ -5,6 +5,7 @@ We also break votequorum's rules on purpose, and verify that the report changes.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from typing import Any
 
@@ -199,8 +200,15 @@ def test_smallest_failure_sets_are_found(nodes: int) -> None:
     """The minimal node sets are found even though the tie breaker makes node ids significant."""
     config = ClusterConfig.of(nodes, auto_tie_breaker=LOWEST)
     report = check(config, bounds=Bounds(states=1))
-    assert {len(nodeids) for nodeids in report.cold_start} == {nodes // 2 + 1}
-    assert {failure.size for failure in report.fatal_sets} == {nodes // 2, nodes // 2 + 1}
+    half = nodes // 2
+    cold_start = [(len(nodeids), 1 in nodeids) for nodeids in report.cold_start]
+    assert sorted(cold_start) == [(half + 1, False), (half + 1, True)]
+    # Quorum is lost if half of the nodes fail, including node 1, or if one more fails and node 1 survives.
+    fatal = [(failure.size, 1 in failure.nodeids, failure.alike) for failure in report.fatal_sets]
+    assert fatal == [
+        (half, True, math.comb(nodes - 1, half - 1)),
+        (half + 1, False, math.comb(nodes - 1, half + 1)),
+    ]
 
 
 def test_incomplete_search_gives_no_verdict(

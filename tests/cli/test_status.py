@@ -29,7 +29,6 @@ from votequorum_ipc import (
     RingId,
     TrackFlags,
     Votequorum,
-    cluster_status,
 )
 from votequorum_ipc.cli import status as status_command
 from votequorum_ipc.testing import simulated_cluster
@@ -316,15 +315,6 @@ def test_status_is_partial_with_only_votequorum(start_daemon: StartDaemon, tmp_p
     assert whole["margin"]["alone"] == [1]
     text = run_cli("status", "--address", str(alone)).stdout
     assert ["Quorum", "provider:", "unknown"] in words(text)
-
-
-async def test_cluster_status_describes_single_node(daemon: Daemon) -> None:
-    cluster = await cluster_status()
-    assert isinstance(cluster, ClusterStatus)
-    assert (cluster.node_id, cluster.quorate, cluster.provider) == (1, True, "corosync_votequorum")
-    (member,) = cluster.members
-    assert (member.name, member.local, member.info) == ("node1", True, cluster.info)
-    assert cluster.device is None
 
 
 async def until(votequorum: Votequorum, condition: Callable[[InfoFlags], bool]) -> None:

@@ -127,6 +127,7 @@ def test_inquorate_node_accepts_setexpected() -> None:
     cluster = cluster_of(3)
     cluster.kill(2, 3)
     assert error(cluster, 1, SetExpected(9)) is CsErrorCode.OK
+    assert (info(cluster, 1).node_expected_votes, info(cluster, 1).quorum) == (9, 5)
 
 
 def test_setexpected_responds_before_events() -> None:

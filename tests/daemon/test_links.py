@@ -120,6 +120,7 @@ async def test_heal_method_reconnects_a_failed_link(
     cluster: SimulatedCluster,
 ) -> None:
     cluster.link(1, 2, 1, connected=False)
+    assert await connected(cluster, 1, 2) == [True, False]
     cluster.heal()
     assert await connected(cluster, 1, 2) == [True, True]
 

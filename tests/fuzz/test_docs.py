@@ -41,4 +41,5 @@ def test_examples_do_not_shadow_pathlib_path() -> None:
     page = (ROOT / "docs" / "howto" / "fuzz-your-own.md").read_text()
     names: dict[str, Any] = {"Path": Path}
     exec("\n".join(re.findall(r"^from .*", page, re.M)), names)
+    assert "attacks" in names, "the imports were not found"
     assert names["Path"] is Path

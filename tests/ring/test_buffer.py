@@ -20,7 +20,7 @@ from votequorum_ipc.errors import Library, MessageError
 from votequorum_ipc.ring import buffer
 from votequorum_ipc.ring.buffer import Ring, chunk_words, ring_words
 from votequorum_ipc.wire.parts import offset_of
-from votequorum_ipc.wire.setup import CHUNK_COMMITTED, RING_HEADER
+from votequorum_ipc.wire.setup import CHUNK_COMMITTED, CHUNK_HEADER, RING_HEADER
 
 MESSAGE_SIZE = 8192
 
@@ -187,6 +187,8 @@ def test_chunk_is_freed_after_memory_barrier(ends: tuple[Ring, Ring], stem: str)
     class Barrier:
         def release(self) -> None:
             given_back.append(reader._header[offset_of(RING_HEADER, "read_pt") // 4])
+            # The message must have been copied by now, so overwriting its first word does no harm.
+            writer._data[CHUNK_HEADER.sizeof() // 4] = 0
 
         def acquire(self) -> None:
             self.release()

@@ -215,8 +215,9 @@ async def test_lock_is_acquired_despite_dead_member(shm_daemon: Daemon, instant_
     async with await Cpg.initialize() as ghost, aclosing(LockPermit("house", stop_within=0.1)) as permit:
         ghost._pid = 1  # Pretend to be another process.
         await ghost.join("votequorum-ipc:house")
-        while (await permit.next_permission()).deadline is None:
-            pass
+        with trio.fail_after(DEADLINE):
+            while (await permit.next_permission()).deadline is None:
+                pass
         await permit.release(final=True)
 
 
