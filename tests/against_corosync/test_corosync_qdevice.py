@@ -126,6 +126,8 @@ async def test_device_refused_if_corosync_qdevice_runs(node: Daemon) -> None:
             with pytest.raises(Exist, match=r"corosync-qdevice .* is serving this node"):
                 await QuorumDevice("Qdevice").__aenter__()
     theirs.signal(signal.SIGCONT)
+    # If the device is terminated before its next poll, it can't exit until corosync's sync timeout expires.
+    wait_for_output(node, QUORATE)
     terminate(theirs)
 
 
