@@ -55,6 +55,7 @@ def main() -> None:
         os.dup2(stream, number)
         os.close(stream)
     _keep(int(clock_ahead))
+    os._exit(0)  # Shutting down the interpreter would cost more than everything else that a keeper does.
 
 
 @dataclass(frozen=True)

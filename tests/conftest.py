@@ -94,10 +94,26 @@ def _take_usual_signals() -> None:
             signal.signal(number, usual)
 
 
-def pytest_collection_finish() -> None:
-    # Otherwise, each gc.collect() in a test would have to scan thousands of pytest's test items.
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """Disable the garbage collector while pytest creates the test items, which live until the end."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol() -> Generator[None, object, object]:
+    """Collect the previous test's garbage, and hide the surviving objects from the garbage collector.
+
+    Otherwise, each `gc.collect()` in a leak check would scan all of pytest's items and reports.
+    """
     gc.collect()
     gc.freeze()
+    return (yield)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -243,7 +243,7 @@ def test_invalid_fuzz_settings_are_rejected(hints, message):
         attacks(services=[store_with(**hints)])
 
 
-@pytest.mark.parametrize("seed", [3, 6])
+@pytest.mark.parametrize("seed", [3, pytest.param(6, marks=pytest.mark.thorough)])
 def test_shrinking_drops_irrelevant_requests(seed):
     counter = wire.ServiceMessages("counter")
     counter.request("add", 1, "a" / c.Byte, "b" / c.Byte, "c" / c.Byte)
