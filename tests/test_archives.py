@@ -139,7 +139,7 @@ def test_wheel_has_package_without_tests(wheel: Path) -> None:
     assert modules <= set(names)
 
 
-def test_wheel_installs_command_and_units(wheel: Path, tmp_path: Path) -> None:
+def test_wheel_installs_cli_and_systemd_units(wheel: Path, tmp_path: Path) -> None:
     """Install into a new virtual environment, as pipx does, but reuse this environment's dependencies."""
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", str(tmp_path)], check=True)
     python = tmp_path / "bin/python"

@@ -122,7 +122,7 @@ class RawNode(Node):
 @pytest.mark.parametrize(
     "addresses", [["2001:db8::2", "192.0.2.2", "2001:db8:1::2"], ["192.0.2.2", "2001:db8::2", "198.51.100.2"]]
 )
-async def test_links_with_mixed_address_families(start_daemon, addresses):
+async def test_node_may_have_both_ipv4_and_ipv6_links(start_daemon, addresses):
     loopbacks = ["::1" if ":" in address else "127.0.0.1" for address in addresses]
     nodes = []
     for nodeid, own in enumerate([loopbacks, addresses], 1):

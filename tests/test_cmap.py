@@ -106,7 +106,7 @@ async def test_set_rejects_float_out_of_range(any_shm_daemon):
             await cmap.set("example.key", 1e40, ValueType.FLOAT)
 
 
-async def test_tracked_empty_value_is_not_none(any_shm_daemon):
+async def test_events_distinguish_empty_from_missing(any_shm_daemon):
     with fail_after(DEADLINE):
         async with Cmap.initialize() as cmap:
             await cmap.track_add("example.key", ALL)
@@ -274,7 +274,7 @@ async def test_only_keys_with_prefix_are_tracked(shm_daemon: Daemon) -> None:
 
 
 @all_backends()
-async def test_cancelled_track_add_call_does_not_leak(any_shm_daemon: AnyDaemon) -> None:
+async def test_cancellation_does_not_leak_trackers(any_shm_daemon: AnyDaemon) -> None:
     """We cancel while the daemon is stopped, so that its response arrives much later.
 
     Each leaked tracker would report the key once.
@@ -300,7 +300,7 @@ async def test_cancelled_track_add_call_does_not_leak(any_shm_daemon: AnyDaemon)
         assert cmap.connection.queued_events() == 0
 
 
-async def test_cancelled_track_delete_is_retryable(any_shm_daemon):
+async def test_cancelled_tracker_deletion_can_be_retried(any_shm_daemon):
     async with Cmap.initialize() as cmap:
         track = await cmap.track_add("example.key", ALL)
         with trio.CancelScope() as scope:

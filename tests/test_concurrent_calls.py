@@ -147,7 +147,7 @@ def test_concurrency_does_not_change_results(daemon, client, data):
     asyncio.run(compare(client, data.draw(st.lists(delayed_operations, min_size=2, max_size=10))))
 
 
-def test_keys_are_listed_if_request_buffer_is_full(daemon):
+def test_cmap_keys_can_be_listed_under_load(daemon):
     """The prefix of an iteration survives other requests that fill the request buffer."""
     batch = [(0, ("keys", ("nodelist.",)))] + [(0, (write_and_read, (16000,)))] * 8
     asyncio.run(compare(Cmap, batch))

@@ -375,7 +375,7 @@ async def test_second_concurrent_join_fails(shm_daemon):
 
 
 @all_backends()
-async def test_join_resolves_pid_collision(any_daemon: AnyDaemon):
+async def test_processes_with_same_pid_can_both_join(any_daemon: AnyDaemon):
     """Processes in two containers can have the same pid, but must be distinct members."""
     async with await connect("cpg") as elsewhere, Cpg.initialize() as cpg:
         join = wire.JOIN.encode(group_name="group", pid=ME.pid, flags=0)
@@ -419,7 +419,7 @@ async def test_cancelled_join_and_leave_are_retryable(any_daemon: AnyDaemon):
 
 
 @all_backends()
-async def test_join_after_leave_fails(any_daemon: AnyDaemon):
+async def test_joining_after_leaving_raises(any_daemon: AnyDaemon):
     async with member() as cpg:
         await cpg.leave()
         with pytest.raises(Exist):

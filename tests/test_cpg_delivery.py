@@ -330,7 +330,7 @@ async def test_context_exit_times_out_if_undelivered(held, monkeypatch):
                 await cpg.mcast(b"never")
 
 
-async def test_exception_skips_wait_for_delivery(held):
+async def test_delivery_is_not_awaited_after_exception(held):
     """We couldn't report a loss anyway, and Ctrl-C must not wait for the cluster."""
     async with simulated_cluster(1) as cluster:
         with pytest.raises(KeyError):  # noqa: PT012
@@ -342,7 +342,7 @@ async def test_exception_skips_wait_for_delivery(held):
 
 
 @pytest.mark.parametrize("size", [1, 10_000])
-async def test_raw_event_reads_do_not_block_finalize(size):
+async def test_finalize_does_not_await_consumed_events(size):
     """The handle must not wait for events that the program has taken from `Cpg.connection`."""
     async with simulated_member() as cpg:
         await cpg.connection.next_event()

@@ -216,7 +216,7 @@ async def test_each_event_reaches_one_consumer(tracked: tuple[Votequorum, list[o
 
 
 @all_backends()
-async def test_fileno_is_readable_until_drained(
+async def test_fileno_is_readable_while_events_remain(
     tracked: tuple[Votequorum, list[object]],
 ) -> None:
     handle, called = tracked

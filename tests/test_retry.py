@@ -69,7 +69,7 @@ async def test_expired_deadline_allows_one_attempt() -> None:
         await retry(Busy(1), "", deadline=-1)
 
 
-async def test_other_errors_are_not_retried(autojump_clock: trio.testing.MockClock) -> None:
+async def test_permanent_error_is_not_retried(autojump_clock: trio.testing.MockClock) -> None:
     busy = Busy(2, NotExist("no"))
     with pytest.raises(NotExist):
         await retry(busy, "", deadline=trio.current_time() + 30)

@@ -112,7 +112,7 @@ async def test_finalize_cleans_up_like_c_library(
 
 
 @pytest.mark.parametrize("backend_name", RUNNERS)
-def test_leaked_handle_is_freed_if_warning_raises(
+def test_gc_frees_handle_when_warnings_are_errors(
     killable_daemon: Daemon, monkeypatch: pytest.MonkeyPatch, backend_name: str
 ) -> None:
     complaints: list[object] = []
@@ -152,9 +152,10 @@ async def test_finalize_aborts_pending_calls(killable_daemon: Daemon) -> None:
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_cancellation_wins_over_finalize(
+async def test_finalize_does_not_mask_cancellation(
     killable_daemon: Daemon,
 ) -> None:
+    """Calls that are already cancelled must not raise an error when the handle is finalized."""
     with killable_daemon.namespace():
         handle = await Votequorum.initialize()
     with killable_daemon.frozen():

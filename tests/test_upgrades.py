@@ -96,7 +96,7 @@ def test_program_keeps_running_after_upgrade(program: str, tmp_path: Path) -> No
                 program.says(without)
 
 
-def test_qdevice_votes_after_upgrade(tmp_path: Path) -> None:
+def test_qdevice_keeps_voting_after_upgrade(tmp_path: Path) -> None:
     device = ["-m", "votequorum_ipc", "qdevice", "run", "--name", "x", "--exec", "true"]
     with simulated_cluster_in_thread(nodes=3, device=DeviceConfig(votes=1)) as cluster:
         options = ["--address", cluster.address(1), "--state-dir", str(tmp_path)]
@@ -122,7 +122,7 @@ def test_exporter_reconnects_after_upgrade(tmp_path: Path) -> None:
                 cluster.up(1)
 
 
-def test_peers_are_notified_of_stop_after_upgrade(tmp_path: Path) -> None:
+def test_supervisor_notifies_peers_after_upgrade(tmp_path: Path) -> None:
     """If `run` is killed, its supervisor notifies the other nodes that the command has stopped."""
     run = ["-m", "votequorum_ipc", "run", "--lock", "web", "--stop-within", "1"]
     with simulated_cluster_in_thread(nodes=3) as cluster:

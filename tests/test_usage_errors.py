@@ -33,7 +33,7 @@ def test_constructor_suggests_initialize(cls: type) -> None:
         cls(address="@votequorum")
 
 
-def test_missing_await_suggests_async_with() -> None:
+def test_forgotten_await_raises_helpful_error() -> None:
     with contextlib.closing(Votequorum.initialize()) as connecting:
         with pytest.raises(AttributeError, match=r"no attribute .getinfo.; did you forget `async with`"):
             connecting.getinfo()
@@ -49,7 +49,7 @@ def test_blocking_constructor_suggests_initialize(cls: type) -> None:
 
 
 @all_backends()
-async def test_misplaced_arguments_are_reported(shm_daemon: Daemon) -> None:
+async def test_wrong_argument_type_warns_or_raises(shm_daemon: Daemon) -> None:
     async with await Votequorum.initialize() as handle:
         with pytest.warns(UserWarning, match=r"trackstart\(flags=TrackFlags\.CHANGES\)"):
             await handle.trackstart(TrackFlags.CHANGES)
@@ -114,7 +114,7 @@ async def test_wrong_callback_signature_is_explained(simulated_corosync):
 
 
 @all_backends()
-async def test_error_for_past_deadline_suggests_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_past_deadline_raises_helpful_error(monkeypatch: pytest.MonkeyPatch) -> None:
     """A deadline in the past was probably meant as a duration."""
 
     async def busy() -> None:

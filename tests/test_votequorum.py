@@ -94,7 +94,7 @@ def test_finalize_does_not_wait_for_registration(any_daemon):
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_finalize_aborts_pending_version_check(any_daemon):
+async def test_finalize_aborts_pending_extra_info_calls(any_daemon):
     """The first call for extra info connects to cmap, and the other calls wait for that one."""
 
     async def call():
@@ -206,7 +206,7 @@ def test_fileno_stays_readable_after_timeout(any_daemon, blocking_clock):
 
 
 @all_backends()
-async def test_dispatch_calls_overridden_next_event(any_daemon):
+async def test_dispatch_uses_next_event_of_subclass(any_daemon):
     class Logging(Votequorum):
         async def next_event(self):
             logged.append(await super().next_event())
@@ -227,7 +227,7 @@ async def test_dispatch_calls_overridden_next_event(any_daemon):
     assert logged == delivered
 
 
-def test_stop_iteration_in_callback_propagates(any_shm_daemon):
+def test_stopiteration_from_callback_is_propagated(any_shm_daemon):
     with blocking.Votequorum.initialize(quorum_notify=lambda _: next(iter(()))) as vq:
         track(vq)
         with pytest.raises(StopIteration):
@@ -263,7 +263,7 @@ def test_blocking_dispatch_runs_async_callback(any_shm_daemon):
 # --- messages and conventions ---
 
 
-def test_timeout_messages_describe_failed_call():
+def test_timeout_error_describes_the_failed_call():
     with simulated_cluster_in_thread(nodes=1) as cluster:
         address = cluster.address(1)
         with blocking.Votequorum.initialize(address=address) as vq:

@@ -131,7 +131,7 @@ def test_plugin_is_in_wheel() -> None:
         assert f"{module}.py" in wheel["only-include"]
 
 
-def test_config_and_options_are_exclusive() -> None:
+def test_passing_both_config_and_options_raises() -> None:
     import trio
 
     from votequorum_ipc.cluster import ClusterConfig

@@ -172,7 +172,7 @@ SCRIPTS = [
 
 @each_transport
 @pytest.mark.parametrize(("config", "script"), SCRIPTS)
-async def test_c_calls_match_corosync(
+async def test_c_clients_get_same_results_from_simulator(
     start_daemon: StartDaemon, host: Host, config: Config, script: Script, transport: Transport
 ) -> None:
     ours, theirs = await run_on_both(start_daemon, host, config, transport, script)
@@ -194,7 +194,7 @@ async def test_concurrent_c_clients(host: Host, transport: Transport) -> None:
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-async def test_partition_event_order(host: Host, transport: Transport) -> None:
+async def test_events_are_in_order_after_partition(host: Host, transport: Transport) -> None:
     """C clients receive the events of a partition in the same order as from a real cluster."""
 
     def start() -> tuple[CVotequorum, CQuorum]:

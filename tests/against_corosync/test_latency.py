@@ -84,7 +84,7 @@ _ANSWER_SIZE = 512
         (wire.QDEVICE_UNREGISTER.encode(name="one"), ""),
     ],
 )
-async def test_device_name_change_is_delayed(
+async def test_device_name_is_updated_asynchronously(
     clock: object, daemon: Daemon | None, request_: bytes, after: str
 ) -> None:
     """getinfo still returns the old name immediately after an update or unregistration."""

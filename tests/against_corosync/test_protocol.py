@@ -151,7 +151,7 @@ def test_shm_directory_is_not_world_readable(shm_daemon: Daemon) -> None:
 # --- rings and notification bytes ---
 
 
-def test_libqb_shrinks_two_ring_header_files(shm_daemon: Daemon) -> None:
+def test_libqb_truncates_some_header_files(shm_daemon: Daemon) -> None:
     """Only the request ring's header, which holds the flow control word, keeps its size."""
     whole = int(RING_HEADER.sizeof())
     with RawConnection(shm_daemon) as bare:

@@ -216,7 +216,7 @@ async def test_two_vote_device_keeps_lone_node_quorate(
         )
 
 
-async def test_nonexclusive_vote_causes_split_brain(pair: Cluster) -> None:
+async def test_voting_for_both_nodes_causes_split_brain(pair: Cluster) -> None:
     """If both sides of a partition can get the vote, both stay quorate."""
     async with watch(*pair) as (one, two), devices(*pair, vote=lambda _: yes):
         await one.until_flags(CAST)
@@ -225,7 +225,7 @@ async def test_nonexclusive_vote_causes_split_brain(pair: Cluster) -> None:
         assert (await one.settled(1), await two.settled(2)) == (True, True)
 
 
-async def test_exclusive_vote_prevents_split_brain(pair: Cluster, tmp_path: Path) -> None:
+async def test_voting_for_one_node_prevents_split_brain(pair: Cluster, tmp_path: Path) -> None:
     with contextlib.ExitStack() as stack:
 
         def decision(_: Daemon) -> Vote:
@@ -631,7 +631,7 @@ async def test_error_message_names_conflicting_setting(start_daemon: StartDaemon
 
 
 @pytest.mark.usefixtures("long_cmap_timeout")
-async def test_device_can_vote_after_conflicting_reload(
+async def test_reload_ignores_startup_only_options(
     start_daemon: StartDaemon,
 ) -> None:
     """votequorum reads these modes only when it starts."""

@@ -119,7 +119,7 @@ WRITTEN = {
 
 
 @pytest.mark.parametrize("scenario", WRITTEN.values(), ids=WRITTEN.keys())
-def test_option_scenarios_match_vqsim(scenario: Scenario) -> None:
+def test_fixed_scenarios_match_vqsim(scenario: Scenario) -> None:
     check(scenario, {Verdict.AGREES})
 
 

@@ -73,7 +73,8 @@ def test_threads_get_own_responses(any_daemon, pool, rounds):
     assert seen == {key: list(range(rounds)) for key in seen}
 
 
-def test_cpg_message_reaches_one_thread(any_daemon, pool):
+def test_each_cpg_message_is_received_only_once(any_daemon, pool):
+    """With several receiving threads, each message is delivered to exactly one of them."""
     messages = [b"%d" % number for number in range(200)]
 
     def receive(count):
@@ -191,7 +192,8 @@ def test_backend_lock_is_fifo(pool):
 
 
 @pytest.mark.parametrize("cause", ["event", "interrupt", "close"])
-def test_waiting_thread_is_woken_by_another_thread(pool, cause):
+def test_blocked_thread_can_be_woken(pool, cause):
+    """Another thread ends the wait by queuing an event, interrupting, or closing the connection."""
     lock = RunLock()
 
     async def create_event():
@@ -219,7 +221,7 @@ def test_waiting_thread_is_woken_by_another_thread(pool, cause):
 
 
 @pytest.mark.parametrize("failure", [None, PermissionError(errno.EPERM, "seccomp")])
-def test_fallback_without_eventfd(any_shm_daemon, pool, monkeypatch, failure):
+def test_select_and_dispatch_do_not_need_eventfd(any_shm_daemon, pool, monkeypatch, failure):
     if failure is None:
         monkeypatch.delattr(os, "eventfd", raising=False)
     else:

@@ -31,7 +31,7 @@ def at_most(down: int, of: int) -> float:
 
 
 @pytest.mark.parametrize("nodes", [1, 2, 3, 4, 5, 15])
-def test_plain_cluster_needs_majority(nodes: int) -> None:
+def test_default_config_needs_a_majority_of_nodes(nodes: int) -> None:
     found = availability(ClusterConfig.of(nodes), FailureProbabilities(node=DOWN))
     assert found.probability == pytest.approx(at_most((nodes - 1) // 2, nodes))
     assert found.error == 0
@@ -70,7 +70,7 @@ def test_per_node_probabilities() -> None:
     assert found.probability == pytest.approx(model_probability(config, {1: DOWN, 2: 0.3, 3: DOWN, 4: 0.2}))
 
 
-def test_site_failure_takes_nodes_down() -> None:
+def test_nodes_fail_together_with_their_site() -> None:
     found = availability(ClusterConfig.of(3), FailureProbabilities(site=DOWN), sites=[(1, 2), (3,)])
     assert found.probability == pytest.approx(1 - DOWN)
 

@@ -56,7 +56,7 @@ def test_secauth_is_same_as_aes256_with_sha256() -> None:
     assert differences({"a": short, "b": long}) == []
 
 
-def test_differing_keys_are_redacted() -> None:
+def test_secret_keys_are_redacted() -> None:
     files = {
         name: parse_corosync_conf(with_totem(conf(3), "secauth: on", f"key: {name * 200}")) for name in "ab"
     }

@@ -31,7 +31,7 @@ def events(one: Verdict) -> list[str]:
     return [step.text for step in one.stories[0] if step.event is not None]
 
 
-def test_three_plain_nodes_are_safe() -> None:
+def test_default_three_node_config_is_safe() -> None:
     report = check(ClusterConfig.of(3))
     assert report.exit_code == 0
     assert {one.outcome for one in report.verdicts if one.is_bad} == {Reachability.CANNOT_HAPPEN}
@@ -61,7 +61,7 @@ def test_last_man_standing_allows_split_brain() -> None:
     assert any("window" in event for event in events(one))
 
 
-def test_two_plain_nodes_tolerate_no_failure() -> None:
+def test_two_nodes_tolerate_no_failure_by_default() -> None:
     assert outcome(ClusterConfig.of(2), "one failure ends it") is Reachability.HAPPENS
 
 
@@ -196,7 +196,7 @@ def test_changing_a_quorum_rule_changes_the_report(name: str, monkeypatch: pytes
 
 
 @pytest.mark.parametrize("nodes", [8, pytest.param(16, marks=pytest.mark.thorough)])
-def test_smallest_failure_sets_are_found(nodes: int) -> None:
+def test_fewest_failures_to_lose_quorum_are_found(nodes: int) -> None:
     """The minimal node sets are found even though the tie breaker makes node ids significant."""
     config = ClusterConfig.of(nodes, auto_tie_breaker=LOWEST)
     report = check(config, bounds=Bounds(states=1))
@@ -211,7 +211,7 @@ def test_smallest_failure_sets_are_found(nodes: int) -> None:
     ]
 
 
-def test_incomplete_search_gives_no_verdict(
+def test_result_is_undecided_at_search_limit(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """With too many uneven node sets to try, the verdict is undecided instead of impossible."""
@@ -236,7 +236,8 @@ def test_admin_commands_can_cause_split_brain(options: dict[str, Any]) -> None:
         ({"wait_for_all": True}, "flapping"),
     ],
 )
-def test_large_cluster_is_checked_without_search(options: dict[str, Any], name: str) -> None:
+def test_problems_are_found_in_large_cluster(options: dict[str, Any], name: str) -> None:
+    """The checker finds them without exploring any states."""
     config = ClusterConfig.of(40, **options)
     report = check(config, bounds=Bounds(states=10))
     one = verdict(report, name)

@@ -41,7 +41,7 @@ def test_unsearched_cases_are_listed(
     assert [line.startswith(start) for line, start in zip(told, left_out, strict=True)] == [True] * len(told)
 
 
-def test_incomplete_search_is_not_a_proof() -> None:
+def test_incomplete_search_is_inconclusive() -> None:
     report = check(ClusterConfig.of(5, last_man_standing=True), bounds=Bounds(faults=1))
     split = verdict(report, "split brain")
     assert split.outcome is Reachability.NOT_WITHIN
@@ -58,7 +58,7 @@ def test_search_stops_at_split_brain() -> None:
     )
 
 
-def test_no_proof_if_failure_order_is_not_checked(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unchecked_failure_order_is_inconclusive(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("votequorum_ipc.check.checker._MAX_NODES_FOR_ORDERING", 4)
     report = check(ClusterConfig.of(5, last_man_standing=True), bounds=Bounds(faults=1, states=20))
     assert verdict(report, "memory").outcome is Reachability.NOT_WITHIN
@@ -70,7 +70,7 @@ def test_search_tries_multiway_partitions() -> None:
     assert Search(successors, [FLAPPING], Bounds()).run().found
 
 
-def test_flapping_verdict_mentions_message_order() -> None:
+def test_flapping_is_explained_by_message_order() -> None:
     flapping = verdict(check(ClusterConfig.of(3, wait_for_all=True)), "flapping")
     assert flapping.outcome is Reachability.HAPPENS
     assert "sends its state first" in flapping.text

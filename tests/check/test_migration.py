@@ -142,7 +142,7 @@ def test_plan_has_the_expected_steps(name):
 
 
 @pytest.mark.parametrize("text", SPELLED_OUT_DEFAULTS)
-def test_spelling_out_a_default_is_not_a_change(text):
+def test_explicit_default_values_need_no_migration(text):
     assert plan(conf(3), text) == plan(text, conf(3)) == plan(text, text)
     assert plan(conf(3), text).steps == ()
 

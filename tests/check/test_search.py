@@ -118,7 +118,7 @@ def test_optimized_search_misses_no_states(name: str) -> None:
 
 @pytest.mark.parametrize("walks", [2, pytest.param(15, marks=pytest.mark.thorough)])
 @pytest.mark.parametrize("name", CONFIGS)
-def test_search_agrees_with_the_full_model(name: str, walks: int) -> None:
+def test_random_search_paths_can_be_replayed(name: str, walks: int) -> None:
     """Replay random paths in the full model, without snapshots, and check that every step matches."""
     whole = HealthyCluster(*CONFIGS[name])
     successors, chance = Successors(whole), random.Random(name)

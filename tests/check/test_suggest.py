@@ -58,7 +58,7 @@ def test_suggested_configs_survive_failures(name: str) -> None:
             assert survives(suggestion, lost), (suggestion.name, lost)
 
 
-def test_fencing_suggestions_rank_last() -> None:
+def test_configs_that_need_fencing_are_listed_last() -> None:
     names = [suggestion.name for suggestion in suggestions(REQUIREMENTS["any of two"], seconds=30)]
     assert names == ["quorum device, ffsplit", "votes alone, 1 more node", "two_node"]
 

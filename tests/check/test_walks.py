@@ -16,7 +16,7 @@ from .walks import SAFE, SplitBrainError, walk_in_model, walk_in_vqsim
 
 
 @pytest.mark.parametrize("name", SAFE)
-def test_checker_proves_no_split_brain(name: str) -> None:
+def test_safe_config_passes_split_brain_check(name: str) -> None:
     (verdict,) = [one for one in check(SAFE[name]).verdicts if one.name == "split brain"]
     assert verdict.outcome is Reachability.CANNOT_HAPPEN
 

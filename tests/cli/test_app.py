@@ -153,7 +153,7 @@ def test_one_shot_commands_import_no_event_loop() -> None:
     assert [words for words in asked.split(",") if f"{words} set()" not in printed] == []
 
 
-def test_click_exit_code_is_not_changed_globally() -> None:
+def test_other_click_programs_keep_their_exit_code() -> None:
     """Our usage errors exit with 64, but those of other click programs still exit with 2."""
     assert CliRunner().invoke(app, ["cmap", "get"]).exit_code == 64
     assert CliRunner().invoke(click.Command("other"), ["--nonsense"]).exit_code == 2
@@ -303,7 +303,7 @@ def test_closed_pipe_prints_no_traceback(shm_daemon: Daemon) -> None:
 
 
 @pytest.mark.parametrize("words", [["status"], ["status", "--json"]])
-def test_stdout_write_error_is_one_line(shm_daemon: Daemon, words: list[str]) -> None:
+def test_unwritable_stdout_prints_one_error_line(shm_daemon: Daemon, words: list[str]) -> None:
     with Path("/dev/full").open("w") as full:
         code, complaint = writing_to(full.fileno(), shm_daemon, *words)
     assert code == 1

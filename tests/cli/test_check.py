@@ -152,7 +152,7 @@ def test_custom_property_is_checked(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     ]
 
 
-def test_custom_property_does_not_shadow_builtin(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_custom_property_may_reuse_builtin_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The property also has no docstring."""
     (tmp_path / "named_alike.py").write_text("def stuck(situation):\n    \n    return 'always'\n")
     monkeypatch.syspath_prepend(tmp_path)
@@ -249,7 +249,7 @@ def test_replay_option_prints_node_states(tmp_path: Path) -> None:
     assert re.findall(r"node \d +quorate", after) == ["node 1  quorate", "node 2  quorate"]
 
 
-def test_replay_needs_counterexample(tmp_path: Path) -> None:
+def test_replay_option_requires_a_counterexample(tmp_path: Path) -> None:
     assert run("--no-remedies", "--replay", "stuck", write(tmp_path, conf(3))).exit_code == 64
 
 
@@ -279,7 +279,7 @@ def test_parallel_output_matches_serial(tmp_path: Path) -> None:
     assert alone == shared
 
 
-def test_suggested_config_json_has_node_ids() -> None:
+def test_suggest_option_lists_node_ids_in_json() -> None:
     result = run("--suggest", "any-node", "--nodes", "3", "--seconds", "0.1", "--json")
     assert json.loads(result.stdout)["nodes"] == [1, 2, 3]
 

@@ -20,7 +20,7 @@ def headings(result):
     return [line for line in result.output.splitlines() if line and not re.match("[0-9a-f]{4}  ", line)]
 
 
-def test_guide_example_matches_output():
+def test_documented_output_is_up_to_date():
     page = (ROOT / "docs" / "howto" / "frames.md").read_text()
     text, service, output = re.search(
         r"\$ echo ([\d ]+) \| votequorum-ipc decode (\w+)\n(.*?)```", page, re.DOTALL

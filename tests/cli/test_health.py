@@ -87,7 +87,8 @@ async def test_nodes_can_be_excluded_from_check() -> None:
     assert "; missing: node4; not connected: link 0 to node4 |" in one.stdout
 
 
-async def test_two_node_split_brain_risk_is_shown() -> None:
+async def test_output_warns_that_peer_may_be_quorate() -> None:
+    """With `two_node`, both `health` and `status` mention the risk of split brain."""
     async with simulated_cluster(nodes=2, two_node=True) as cluster:
         cluster.partition({1}, {2})
         result = await health(cluster)
@@ -156,7 +157,8 @@ async def test_relying_on_device_vote_is_warning(nodes: int, device_votes: int, 
     assert " margin=0;1:;;0 " in result.stdout
 
 
-def test_warns_if_real_daemon_needs_device_vote(start_daemon: StartDaemon) -> None:
+def test_warns_if_quorum_depends_on_device(start_daemon: StartDaemon) -> None:
+    """This test uses a real corosync daemon."""
     daemon = start_daemon(Config(device=Device(votes=1, timeout=100_000)))
     with daemon.namespace(), CVotequorum() as votequorum:
         ring = status(daemon)["ring_id"]
@@ -184,7 +186,7 @@ def test_state_is_unknown_if_metric_is_missing() -> None:
     assert _figure_state(None, "", "") is HealthState.OK
 
 
-def test_no_daemon_is_unknown() -> None:
+def test_state_is_unknown_if_daemon_is_down() -> None:
     result = run_cli("health", "--address", "@nothing-listens-here-{service}")
     assert result.returncode == 3
     assert result.stdout.startswith("QUORUM UNKNOWN - ")

@@ -172,7 +172,7 @@ def wait_until_last(monitor: Monitor, **values: Any) -> None:
     )
 
 
-def test_setvotes_is_reported_with_next_event(cluster3: Cluster, tmp_path: Path) -> None:
+def test_setvotes_prints_node_and_total_votes(cluster3: Cluster, tmp_path: Path) -> None:
     with cluster3[1].namespace():
         votequorum = CVotequorum()
     with votequorum, Monitor(cluster3[1], tmp_path) as monitor:

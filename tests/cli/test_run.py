@@ -179,7 +179,7 @@ def test_concurrent_sigterms_cause_clean_exit(cluster: SimulatedClusterProxy) ->
         assert (run.remaining_stdout(), run.exit_code()) == ("cleaned\n", 7)
 
 
-def test_systemd_ready_is_sent_without_quorum(cluster: SimulatedClusterProxy, tmp_path: Path) -> None:
+def test_systemd_is_notified_even_without_quorum(cluster: SimulatedClusterProxy, tmp_path: Path) -> None:
     cluster.partition({1}, {2, 3})
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(str(tmp_path / "notify"))

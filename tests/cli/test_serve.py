@@ -96,7 +96,7 @@ def quorate(lines: list[str]) -> list[bool | None]:
     return [None if line.endswith("down") else "NOT QUORATE" not in line for line in lines]
 
 
-def test_node_and_partition_commands(served: Served) -> None:
+def test_commands_stop_start_and_partition_nodes(served: Served) -> None:
     assert quorate(served.run_command("show")) == [True, True, True]
     assert quorate(served.run_command("down 3")) == [True, True, None]
     assert quorate(served.run_command("down 2")) == [False, None, None]
@@ -219,7 +219,7 @@ async def test_help_lists_every_command(capsys: pytest.CaptureFixture[str]) -> N
     assert [name for name in commands if not re.search(rf"^  {name}\b|\(alias.*\b{name}\b", text, re.M)] == []
 
 
-def test_client_changes_are_shown(tmp_path: Path, prefix: str) -> None:
+def test_votes_changed_by_a_client_are_displayed(tmp_path: Path, prefix: str) -> None:
     conf = tmp_path / "corosync.conf"
     conf.write_text(CONF.replace("wait_for_all: 1", "device {\n model: net\n votes: 2\n }"))
     with Served(tmp_path, "--prefix", prefix, "--config", str(conf)) as served:
@@ -239,7 +239,7 @@ def test_client_changes_are_shown(tmp_path: Path, prefix: str) -> None:
         eventually(lambda: "votes 3/" in shown(), otherwise=served.output)
 
 
-async def test_rapid_changes_are_shown(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_display_is_updated_after_rapid_changes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("votequorum_ipc.cli.serve.display._MIN_REFRESH_INTERVAL", 0.3)
     screen = Screen()
     async with simulated_cluster(nodes=3) as cluster, trio.open_nursery() as nursery:
@@ -301,7 +301,8 @@ class TerminalSession:
         return self._seen
 
 
-def test_tab_completion_and_saved_history(tmp_path: Path, prefix: str) -> None:
+def test_prompt_has_tab_completion_and_history(tmp_path: Path, prefix: str) -> None:
+    """The history is saved, so a second session can recall the commands of the first."""
     with TerminalSession(tmp_path, "serve", "--prefix", prefix) as typist:
         typist.type("", until="> ")
         typist.type("lea\t3\n", until="node 3  partition 0  down")
@@ -345,7 +346,7 @@ def test_exit_leaves_no_shm_files(served: Served, word: str) -> None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-def test_signal_exits_cleanly(served: Served, number: signal.Signals) -> None:
+def test_exits_0_on_sigint_or_sigterm(served: Served, number: signal.Signals) -> None:
     served.process.send_signal(number)
     assert served.wait() == 0
     assert served.errors() == ""

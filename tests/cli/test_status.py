@@ -174,7 +174,7 @@ def test_undecodable_address_is_not_resolved() -> None:
     assert status_command.with_resolved_names(cluster).names == {1: "127.0.0.\udcff", 2: "localhost"}
 
 
-def test_status_is_partial_without_provider(
+def test_status_is_partial_without_quorum_provider(
     start_daemon: StartDaemon,
 ) -> None:
     """corosync-quorumtool prints nothing in this case."""
@@ -245,7 +245,7 @@ async def test_wait_for_option_blocks_until_nodes_join() -> None:
     assert (typo.returncode, typo.stderr) == (1, "votequorum-ipc: not in the node list: nod1\n")
 
 
-def test_wait_for_option_retries_without_daemon() -> None:
+def test_wait_for_option_times_out_without_daemon() -> None:
     address = f"@not-running-{os.getpid()}-{{service}}"
     result = run_cli("status", "--address", address, "--wait-for", "1", "--timeout", "0.5")
     assert (result.returncode, result.stderr) == (
@@ -273,7 +273,7 @@ def test_slow_dns_lookup_affects_only_one_node(monkeypatch: pytest.MonkeyPatch) 
 
 
 @pytest.mark.parametrize("address", ["@{service}", "@votequorum", "@quorum", "@cfg"])
-def test_address_of_any_service_is_accepted(shm_daemon: Daemon, address: str) -> None:
+def test_address_option_accepts_any_service_name(shm_daemon: Daemon, address: str) -> None:
     # On a busy machine, the statistics can change between runs, and `status` may not wait long enough for the
     # links.
     moving = {"time": None, "totem": None, "scheduling_misses": None}
@@ -286,7 +286,7 @@ def test_address_of_any_service_is_accepted(shm_daemon: Daemon, address: str) ->
     )
 
 
-def test_socket_path_finds_all_services(start_daemon: StartDaemon) -> None:
+def test_sibling_sockets_are_found_from_one_path(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(filesystem_sockets=True))
     shape = json.loads(run_cli("status", "--json", "--address", str(daemon.socket_path("votequorum"))).stdout)
     (member,) = shape["members"]

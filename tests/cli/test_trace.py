@@ -65,7 +65,7 @@ def record_calls(path: Path, durations: list[float], *problems: str, response: b
     return path
 
 
-def test_changes_option_prints_caller_once():
+def test_changes_option_shows_write_and_its_client():
     introduction, change = replay_lines("quorumtool", "--changes")
     assert introduction.split(maxsplit=1)[1].startswith("+ corosync-quorumtool -e 1")
     assert "votequorum.setexpected(expected votes 1) = OK" in change
@@ -326,7 +326,7 @@ async def test_tracing_two_servers_is_rejected(shm_daemon):
     assert "different processes" in result.stderr
 
 
-def test_unrequested_services_may_be_absent(tmp_path, monkeypatch):
+def test_only_selected_services_must_exist(tmp_path, monkeypatch):
     monkeypatch.setattr(simulation, "NODE_SERVICES", (VotequorumService,))
     with simulated_cluster_in_thread(1) as cluster:
         options = ["--address", cluster.address(1), "--service", "votequorum"]

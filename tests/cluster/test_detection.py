@@ -51,7 +51,7 @@ def test_failure_detection_delay(fault, argument):
     assert members(cluster)[2] == members(cluster)[3] == (2, 3)
 
 
-def test_settle_method_waits_for_timeouts():
+def test_settle_advances_clock_past_timeouts():
     cluster = three(token=350)
     cluster.partition({1})
     cluster.settle()
@@ -63,7 +63,7 @@ def test_invalid_token_timeout_is_rejected():
         three(token=1)
 
 
-def test_clean_shutdown_has_no_delay():
+def test_clean_shutdown_is_detected_immediately():
     cluster = three()
     cluster.leave(1)
     assert members(cluster) == {2: (2, 3), 3: (2, 3)}

@@ -95,7 +95,7 @@ def test_node_state_is_leaving_during_shutdown() -> None:
     assert cluster.partitions() == [(1, 2)]
 
 
-def test_node_restarted_during_shutdown_rejoins() -> None:
+def test_node_rejoins_if_restarted_during_shutdown() -> None:
     cluster = started(ClusterConfig.of(3), Latency(seed=1))
     cluster.leave(3)
     cluster.up(3)

@@ -158,7 +158,9 @@ def test_nodelist_ring_id_matches_members(config: ClusterConfig, script: list[tu
 
 
 @given(four_nodes, inputs)
-def test_no_output_after_close(config: ClusterConfig, script: list[tuple[str, object]]) -> None:
+def test_nothing_is_sent_to_a_closed_connection(
+    config: ClusterConfig, script: list[tuple[str, object]]
+) -> None:
     closed = set()
     for _, outputs in play(config, script):
         for conn, output in outputs:

@@ -100,7 +100,7 @@ def test_poll_adds_vote_on_own_node_only() -> None:
     assert (info(cluster, 1).total_votes, info(cluster, 2).total_votes) == (3, 2)
 
 
-def test_removed_device_affects_two_node_quorum() -> None:
+def test_device_still_counts_after_config_removal() -> None:
     """On the node where it votes, the removed device still counts as a third member."""
     cluster = pair()
     live_device(cluster, 1)
@@ -116,7 +116,7 @@ def test_device_vote_keeps_node_quorate() -> None:
     assert quorate(cluster) == {1}
 
 
-def test_poll_without_vote_keeps_device_alive() -> None:
+def test_device_stays_alive_when_it_casts_no_vote() -> None:
     cluster = pair()
     conn = live_device(cluster, 1)
     poll(cluster, conn, vote=False)
@@ -293,7 +293,7 @@ def test_sync_ignores_unpolled_device() -> None:
     assert not cluster.is_synchronising(1)
 
 
-def test_unregister_completes_sync() -> None:
+def test_sync_ends_when_device_is_unregistered() -> None:
     cluster = pair()
     conn = live_device(cluster, 1)
     cluster.kill(2)
@@ -350,7 +350,7 @@ def test_merge_keeps_higher_device_vote_count() -> None:
     assert device_votes(split_and_set(1, to=2)) == [2, 2, 2, 2, 2]
 
 
-def test_rejoining_node_restores_old_votes() -> None:
+def test_merge_can_undo_decrease_of_device_votes() -> None:
     """Node 3 speaks first, so node 1 is quorate when its own message arrives."""
     assert device_votes(split_and_set(2, to=1)) == [2, 2, 2, 2, 2]
 

@@ -203,7 +203,7 @@ def test_track_current_flag_does_not_subscribe() -> None:
     assert sent_to(client, cluster.kill(2)) == []
 
 
-def test_second_trackstart_keeps_context() -> None:
+def test_second_trackstart_does_not_change_context() -> None:
     """The state is resent with the new context, but later events carry the first context."""
     cluster = cluster_of(2)
     client = tracker(cluster, 1, context=1)
@@ -275,13 +275,13 @@ def test_gettype_reports_that_quorum_is_configured() -> None:
     assert response_to(cluster.request(conn, GetType()), conn).value is QuorumType.SET
 
 
-def test_model_0_membership_events() -> None:
+def test_quorum_v0_client_gets_only_quorum_event() -> None:
     cluster = cluster_of(3)
     conn = quorum_client(cluster, 1, model=0)
     assert sent_to(conn, cluster.kill(3)) == [QuorumV0Notification(True, 13, (1, 2))]
 
 
-def test_model_1_membership_events() -> None:
+def test_quorum_v1_client_also_gets_nodelist_event() -> None:
     cluster = cluster_of(3)
     conn = quorum_client(cluster, 1, model=1)
     assert sent_to(conn, cluster.kill(2, 3)) == [
@@ -302,7 +302,7 @@ def test_merged_nodes_are_reported_as_joined() -> None:
     ]
 
 
-def test_overlapping_changes_send_one_quorum_event() -> None:
+def test_change_during_sync_sends_one_quorum_event() -> None:
     """A second membership change during synchronization supersedes the first."""
     cluster = cluster_of(3, device=DeviceConfig(votes=1))
     live_device(cluster, 1)
@@ -427,7 +427,7 @@ def test_token_loss_forms_new_ring() -> None:
     assert (cluster.node(1).ring_id, cluster.node(1).members) == (RingId(1, 13), (1, 2, 3))
 
 
-def test_unlisted_nodes_form_one_partition() -> None:
+def test_partition_keeps_remaining_nodes_together() -> None:
     cluster = cluster_of(4)
     cluster.partition({2})
     assert cluster.partitions() == [(1, 3, 4), (2,)]
@@ -440,7 +440,7 @@ def test_partition_applies_to_nodes_started_later() -> None:
     assert cluster.partitions() == [(1,), (2, 3)]
 
 
-def test_partition_rejects_overlap() -> None:
+def test_node_cannot_be_in_two_partitions() -> None:
     with pytest.raises(ValueError, match="more than one group"):
         cluster_of(3).partition({1, 2}, {2, 3})
 
@@ -487,7 +487,7 @@ def test_lowest_node_id_is_unset_without_quorum() -> None:
     assert "lowest_node_id" not in runtime(cluster, 1)
 
 
-def test_wait_for_all_status_is_cleared() -> None:
+def test_wait_for_all_status_is_0_once_all_join() -> None:
     """The cmap key is 1 until all nodes have joined, and 0 afterwards."""
     cluster = Cluster(ClusterConfig.of(2, two_node=True))
     cluster.up(1)

@@ -123,7 +123,7 @@ def test_wait_for_all_keeps_quorum_if_a_node_dies() -> None:
     assert quorate(cluster) == {1, 2}
 
 
-def test_wait_for_all_restarts_after_quorum_loss() -> None:
+def test_wait_for_all_applies_after_quorum_loss() -> None:
     cluster = cluster_of(5, wait_for_all=True)
     cluster.partition({1, 2}, {3, 4, 5})
     cluster.kill(5)
@@ -131,7 +131,8 @@ def test_wait_for_all_restarts_after_quorum_loss() -> None:
     assert quorate(cluster) == set()
 
 
-def test_wait_for_all_ends_when_all_rejoin() -> None:
+def test_quorum_returns_when_all_nodes_rejoin() -> None:
+    """This must also hold with `wait_for_all`."""
     cluster = cluster_of(3, wait_for_all=True)
     cluster.kill(3)
     cluster.kill(2)
@@ -172,7 +173,7 @@ def test_last_man_standing_waits_for_its_window() -> None:
     assert info(cluster, 1).quorum == 5
 
 
-def test_last_man_standing_stops_at_two_nodes() -> None:
+def test_last_man_standing_requires_two_nodes() -> None:
     cluster = cluster_of(8, last_man_standing=True)
     for lost in ((6, 7, 8), (4, 5), (3,)):
         cluster.kill(*lost)
@@ -282,7 +283,7 @@ def test_tie_breaker_is_ignored_at_cold_start() -> None:
 # -- allow_downscale and expected_votes_tracking ---------------------------------------------------------
 
 
-def test_downscale_drops_votes_of_leaving_nodes() -> None:
+def test_allow_downscale_lowers_expected_votes() -> None:
     cluster = cluster_of(5, allow_downscale=True)
     cluster.kill(4, 5)
     error(cluster, 1, SetExpected(3))

@@ -322,7 +322,7 @@ async def test_wait_for_all_can_be_cancelled(transport: TransportName, value: in
         assert await quorum.getquorate()
 
 
-async def test_cfg_local_node_and_addresses(cluster: SimulatedCluster) -> None:
+async def test_cfg_returns_node_id_and_addresses(cluster: SimulatedCluster) -> None:
     async with await Cfg.initialize(address=cluster.address(2)) as cfg:
         assert await cfg.local_get() == 2
         assert await cfg.get_node_addrs(3) == [IPv4Address("127.0.0.3")]
@@ -363,7 +363,7 @@ async def test_clients_are_closed_with_the_cluster(transport: TransportName) -> 
     await assert_raises(BadHandle, vq.getinfo())
 
 
-async def test_ten_concurrent_clusters(transport: TransportName) -> None:
+async def test_concurrent_clusters_are_independent(transport: TransportName) -> None:
     async with contextlib.AsyncExitStack() as stack:
         clusters = [
             await stack.enter_async_context(simulated_cluster(2 + number % 3, transport=transport))
@@ -388,7 +388,7 @@ async def test_total_votes_wrap_at_32_bits(cluster: SimulatedCluster) -> None:
     assert (await vq.getinfo()).total_votes == 3 * 0xFFFFFFFF & 0xFFFFFFFF
 
 
-async def test_non_utf_8_device_name(pair: SimulatedCluster) -> None:
+async def test_device_name_may_be_invalid_utf8(pair: SimulatedCluster) -> None:
     name = b"\xff\xfe".decode("utf-8", "surrogateescape")
     vq = await pair.connect(1)
     await vq.qdevice_register(name)

@@ -159,7 +159,9 @@ async def test_server_tolerates_corrupt_ring_metadata(
         responses.close()
 
 
-async def test_one_wakeup_byte_serves_all_requests(hostile: HostileClient, good_client: Votequorum) -> None:
+async def test_all_requests_are_served_after_one_wakeup(
+    hostile: HostileClient, good_client: Votequorum
+) -> None:
     ring = Ring.open(hostile.response.request, 8192)
     responses = Ring.open(hostile.response.response, 8192)
     try:
@@ -421,7 +423,7 @@ def requests(service: str) -> st.SearchStrategy[bytes]:
     ("service", "transport"),
     [("votequorum", "shm"), ("quorum", "socket"), ("cmap", "shm"), ("cfg", "socket")],
 )
-def test_fuzzed_requests(service: str, transport: TransportName) -> None:
+def test_fuzzed_requests_get_one_response_each(service: str, transport: TransportName) -> None:
     """Each request gets one response, unless it closes the connection or stops the node."""
 
     @settings(max_examples=15, deadline=None, suppress_health_check=list(HealthCheck))

@@ -120,7 +120,7 @@ async def test_unread_events_are_queued_in_order(echo: Echo) -> None:
             assert [await connection.next_event() for _ in sent] == sent
 
 
-async def test_event_wakeup_bytes_are_not_lost() -> None:
+async def test_notification_byte_is_sent_for_every_event() -> None:
     """Read events the way C clients do, by consuming one notification byte before each event.
 
     The socket only has space for about 300 notification bytes, while the ring holds many more events.
@@ -356,7 +356,7 @@ def connections_files() -> set[Path]:
     return set(Path("/dev/shm").glob(f"qb-{os.getpid()}-*/*"))
 
 
-async def test_close_disconnects_despite_duplicated_fd(echo: Echo) -> None:
+async def test_duplicated_fd_does_not_prevent_disconnect(echo: Echo) -> None:
     """This can happen if C code forks, because the child then keeps its copy of the socket."""
     async with await connect("echo", address=ADDRESS) as connection:
         with echo.clients[0]._setup.dup(), trio.fail_after(DEADLINE):
@@ -406,7 +406,7 @@ class Greeter(Service):
         client.notify(message(64, 7))
 
 
-async def test_connected_callback_can_send_an_event(server: Server) -> None:
+async def test_service_can_send_event_on_connect(server: Server) -> None:
     """libqb calls connection_created after sending the setup response."""
     server.listen(Greeter(), ADDRESS)
     async with await connect("greeter", address=ADDRESS) as connection:

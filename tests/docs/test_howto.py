@@ -131,7 +131,7 @@ def test_watch_example_reports_missing_corosync(host: Host) -> None:
         assert output.readline() == block("watch-in-asyncio", "console")
 
 
-def test_watch_example_stops_without_quorum(served: Served) -> None:
+def test_watch_example_stops_work_on_quorum_loss(served: Served) -> None:
     with running(served.host, block("watch-in-asyncio")) as output:
         assert [output.readline().strip() for _ in range(2)] == ["working", "working"]
         with served.split("1:2"):

@@ -17,7 +17,7 @@ def test_page_includes_example_source():
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-def test_example_output_and_cleanup(start_daemon, transport):
+def test_example_prints_the_documented_output(start_daemon, transport):
     """The example must print the documented output and unregister its device."""
     node = start_daemon(Config(transport=transport, device=Device(votes=1)))
     [documented] = re.findall(r"```console\n\$ [^\n]*\n(.*?)```", PAGE, re.DOTALL)

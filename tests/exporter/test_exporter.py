@@ -73,7 +73,8 @@ async def test_ring_id_option_adds_label() -> None:
     assert [labels for name, labels in scrape if name.endswith("_rings") and "ring_id" in dict(labels)]
 
 
-async def test_not_quorate_differs_from_unknown() -> None:
+async def test_quorate_metric_is_omitted_if_unknown() -> None:
+    """The metric is 0 without quorum, but absent while the daemon is down."""
     async with simulated_cluster(nodes=3) as cluster:
         changes: list[Callable[[], None]] = [
             lambda: None,
@@ -307,7 +308,7 @@ def test_textfile_option_rejects_a_fifo(tmp_path: Path) -> None:
     assert (result.returncode, pipe.is_fifo()) == (64, True)
 
 
-def test_once_mode_exits_nonzero_if_interrupted() -> None:
+def test_once_flag_exits_nonzero_on_sigterm() -> None:
     """`--once` must not exit with status 0 before it knows the quorum state."""
     address = f"@hangs-{os.getpid()}-{{service}}"
     with contextlib.ExitStack() as stack:
@@ -329,7 +330,7 @@ def _write_until(number: signal.Signals, path: Path, address: str) -> None:
         assert process.wait(DEADLINE) == 0
 
 
-def test_address_must_include_service_name() -> None:
+def test_address_without_service_name_is_rejected() -> None:
     """The address must contain `{service}` or end in a service name."""
     result = run_cli("exporter", "--address", "@leads-to-one-service")
     assert (result.returncode, result.stdout, result.stderr.count("\n")) == (1, "", 1)
@@ -446,7 +447,7 @@ def test_tls_certificate_is_reloaded(
     assert capfd.readouterr().err.count("still using the previous certificate") == 1
 
 
-def test_idle_tls_clients_do_not_block(
+def test_idle_tls_clients_do_not_block_scrapes(
     certificates: Path,
 ) -> None:
     """Clients that never start a handshake must delay neither scrapes nor shutdown."""

@@ -27,7 +27,7 @@ def test_documented_counterexample_is_current() -> None:
     assert eval(call, shown) == eval(case, shown)
 
 
-def test_all_case_classes_are_documented() -> None:
+def test_classes_in_cases_module_are_documented() -> None:
     page = (ROOT / "docs" / "reference" / "api" / "strategies.md").read_text()
     documented = set(
         re.findall(r"^\.\. auto\w+:: votequorum_ipc\.strategies\.(?:cases\.)?(\w+)$", page, re.M)

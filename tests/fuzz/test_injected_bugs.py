@@ -57,7 +57,7 @@ def _of_one_message(layout: Layout) -> Any:
     return replace(target, cases=almost_valid(frames_of("votequorum", layout)))
 
 
-def test_ring_fuzzer_finds_free_space_bug(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ring_fuzzer_finds_miscalculated_capacity(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ring_module, "_MARGIN", ring_module._MARGIN - 4)
     monkeypatch.setattr(ring, "TARGETS", [replace(ring.TARGETS[0], cases=ring_scripts())])
     assert isinstance(failure_of(ring, seed=7), AssertionError | MessageError)
@@ -144,7 +144,7 @@ def test_client_fuzzer_finds_unchecked_chunk_size(monkeypatch: pytest.MonkeyPatc
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-def test_server_with_empty_script_responds(transport: Any) -> None:
+def test_server_without_faults_responds_normally(transport: Any) -> None:
     for service in hostile_server.USES:
         outcomes = hostile_server.run_client(ServerScript(transport), service)
         # This server sends no events, so each call to `next_event` times out.

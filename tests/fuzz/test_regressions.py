@@ -14,7 +14,7 @@ from votequorum_ipc.strategies.messages import Frame
 
 
 @pytest.mark.parametrize("error", [-(1 << 31), (1 << 31) - 1, -134, 1])
-def test_any_handshake_error_is_cs_error(error: int) -> None:
+def test_invalid_handshake_errno_raises_cs_error(error: int) -> None:
     # `os.strerror` used to raise OverflowError when the error was -2147483648.
     paths = dict.fromkeys(("request", "response", "event"), "")
     fields = {"error": error, "connection_type": 0, "max_msg_size": 0, "connection": 0, **paths}

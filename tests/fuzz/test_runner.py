@@ -197,7 +197,7 @@ def test_known_failures_are_loaded_from_file(tmp_path: Path) -> None:
     assert session.unknown_part(case) != case
 
 
-def test_two_client_fuzzing_avoids_known_bugs(tmp_path: Path) -> None:
+def test_known_bugs_are_avoided_with_two_clients(tmp_path: Path) -> None:
     connect = Connect(0, "votequorum")
     ask, stop = (Send(0, b"", about=f"votequorum {name} request") for name in ("getinfo", "trackstop"))
     (tmp_path / FILE).write_text(json.dumps([[ask.about, stop.about]]))
@@ -252,7 +252,7 @@ def test_deadline_interrupts_session_start(tmp_path: Path) -> None:
     assert (report.cases, report.failures) == (0, [])
 
 
-def test_deadline_fires_again_if_suppressed(
+def test_suppressed_timeout_is_raised_again(
     tmp_path: Path, deadline: clock.Deadline, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     class Deaf(Passing):

@@ -212,7 +212,7 @@ def test_corrupt_shm_values_fit_in_32_bits(lie: Any) -> None:
 
 
 @pytest.mark.thorough
-def test_ring_script_shrinks_to_one_large_write() -> None:
+def test_ring_operations_shrink_to_one_large_write() -> None:
     script = shrunk(
         ring_scripts(),
         lambda script: any(isinstance(step, Write) and step.size > 24 for step in script.steps),
@@ -230,7 +230,7 @@ def test_ring_payload_has_no_repeated_words() -> None:
 
 
 @pytest.mark.thorough
-def test_server_script_shrinks_to_one_action() -> None:
+def test_server_actions_shrink_to_a_single_action() -> None:
     script = shrunk(server_scripts(), lambda script: any(isinstance(a, Damage) for a in script.actions), 1)
     assert len(script.actions) == 1
     assert script == ServerScript("shm", actions=script.actions)
@@ -258,7 +258,7 @@ def test_shutdown_requests_are_not_generated(steps: tuple[Step, ...]) -> None:
 
 @given(attacks(damage=False))
 @some
-def test_steps_are_legal_if_damage_is_disabled(steps: tuple[Step, ...]) -> None:
+def test_client_steps_can_be_limited_to_valid_ones(steps: tuple[Step, ...]) -> None:
     """Without damage, an attack does only what a libqb client can do."""
     sizes = {}
     for step in steps:
@@ -275,7 +275,8 @@ def test_steps_are_legal_if_damage_is_disabled(steps: tuple[Step, ...]) -> None:
 
 @given(server_scripts(damage=False))
 @many
-def test_framing_is_valid_if_damage_is_disabled(script: ServerScript) -> None:
+def test_server_can_be_limited_to_valid_framing(script: ServerScript) -> None:
+    """With `damage=False`, messages have the right size and are not late, repeated or reordered."""
     assert (script.paths, script.cut) == (ServerScript().paths, None)
     for action in script.actions:
         if isinstance(action, Act):
@@ -287,7 +288,8 @@ def test_framing_is_valid_if_damage_is_disabled(script: ServerScript) -> None:
             assert len(data) == len(bytes(original)) == int.from_bytes(data[8:12], sys.byteorder)
 
 
-def test_kill_request_is_excluded_only_for_cfg() -> None:
+def test_cfg_killnode_request_is_filtered_out() -> None:
+    """A request with the same id is kept if it goes to another service."""
     kill = Send(0, (2).to_bytes(4, sys.byteorder))
     assert without_excluded((Connect(0, "cfg"), kill)) == (Connect(0, "cfg"),)
     assert without_excluded((Connect(0, "cmap"), kill)) == (Connect(0, "cmap"), kill)
@@ -308,7 +310,7 @@ def test_steps_that_hit_known_bugs_are_removed() -> None:
     assert known.unknown_part(steps) == (steps[0], steps[1], steps[4])
 
 
-def test_request_to_wrong_service_is_named_by_id() -> None:
+def test_misdirected_request_is_labelled_by_its_id() -> None:
     request = Send(0, b"\7\0\0\0", about="cmap track_add request")
     assert features([Connect(0, "cfg"), request])[1] == {"cfg request 7"}
     assert features([Connect(0, "cmap"), request])[1] == {"cmap track_add request"}

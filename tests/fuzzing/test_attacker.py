@@ -14,7 +14,7 @@ from votequorum_ipc.testing import simulated_cluster_in_thread
 
 
 @pytest.mark.parametrize("service", KNOWN_SERVICES)
-def test_healthy_server_is_reported(service: str) -> None:
+def test_healthy_server_is_reported_as_responsive(service: str) -> None:
     with simulated_cluster_in_thread(1) as cluster:
         assert attack(cluster.address(1), (Connect(0, service),), patience=30) == "served"
 

@@ -89,7 +89,7 @@ def test_use_after_free_is_found_after_disconnect(c_server, transport):
 
 
 @both_transports
-def test_crashed_server_shm_is_removed(c_server, transport, monkeypatch):
+def test_shm_files_are_removed_after_server_crash(c_server, transport, monkeypatch):
     monkeypatch.setenv("UBSAN_OPTIONS", "halt_on_error=1")
     before = our_files()
     with serving(command(c_server, transport, "ignored-error"), ADDRESS):
@@ -177,7 +177,8 @@ def test_client_exit_status_is_reported(shell, error, message):
         check_client(["sh", "-c", shell], ServerScript(), address=ADDRESS)
 
 
-def test_asan_symbolizes_only_final_failure(monkeypatch):
+def test_asan_symbolizer_is_off_while_shrinking(monkeypatch):
+    """Only the final failure is symbolized."""
     monkeypatch.delenv("ASAN_OPTIONS")
     outputs = []
 

@@ -133,7 +133,7 @@ def test_service_without_events_can_be_fuzzed():
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-async def test_reply_waits_for_matching_request(transport):
+async def test_scripted_reply_goes_to_matching_request(transport):
     expensive = Reply(Frame(shop, "order response", {"price": 99}))
     with hostile_server(ServerScript(transport, actions=(expensive,)), services=[shop]) as address:
         async with ipc.connect(shop, address=address) as connection:
@@ -189,7 +189,7 @@ def test_health_check_verifies_error_code(success_code, error, expected):
         assert re.match(expected, attack(address, steps, patience=30))
 
 
-def test_recording_is_bound_to_custom_service():
+def test_recorded_service_name_is_resolved():
     """A recorded step names its service by a string, which must resolve to the declaration."""
     recorded = (Connect(0, "shop"), Send(0, STOP.encode(), about="recorded"))
     strategy = attacks(services=[shop], conversations=[recorded], damage=False)
@@ -206,7 +206,8 @@ def test_builtin_health_check_is_chosen_by_name():
         assert attack(address, (Connect(0, mine),), patience=30).startswith("refused: ")
 
 
-def test_custom_service_is_printed_as_a_variable():
+def test_printed_step_can_be_evaluated():
+    """A custom service is printed as a variable name, and a built-in service as a string."""
     step = eval(pretty(Connect(0, shop)), vars(cases) | {"shop": shop})
     assert (step.service, step.declaration) == ("shop", shop)
     assert pretty(Connect(0, wire.cmap.MESSAGES)) == "Connect(0, 'cmap')"

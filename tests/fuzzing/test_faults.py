@@ -51,7 +51,7 @@ def test_client_succeeds_without_faults(client, transport):
     assert {"name simulated", "quorate 1", "nodes 3", "members 1", "delivered hello"} <= set(lines)
 
 
-def test_injected_cmap_string_arrives_intact(client):
+def test_client_receives_injected_cmap_string(client):
     """`cmap_get_string` makes two calls that must agree, and relies on the terminator."""
     fault = Fault("cmap", "get response", {"type": 11, "value": b"x" * 65})
     assert "name " + "x" * 64 in output(client, fault)
@@ -142,7 +142,7 @@ async def test_custom_service_responses_are_well_formed():
     ]
 
 
-async def test_fault_can_corrupt_count_field():
+async def test_count_field_can_be_corrupted():
     falsified, _ = await list_twice(Fault("store", "list response", {(Lie.COUNT, "n"): 9}))
     assert falsified[-2:] == bytes([9, 1])
     assert int.from_bytes(falsified[8:12], sys.byteorder) == len(falsified)

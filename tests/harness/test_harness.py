@@ -24,7 +24,7 @@ from tests.conftest import StartCluster, StartDaemon, pytest_pyfunc_call
 NOBODY = 65534
 
 
-async def test_daemon_serves_c_libraries(daemon: Daemon) -> None:
+async def test_c_libraries_can_query_daemon(daemon: Daemon) -> None:
     with CVotequorum() as votequorum, CQuorum() as quorum, CMap() as cmap:
         error, info = await in_thread(votequorum.getinfo, 0)
         assert error == CS_OK
@@ -35,7 +35,7 @@ async def test_daemon_serves_c_libraries(daemon: Daemon) -> None:
     await eventually_async(lambda: not daemon.connections(), otherwise="connections are gone")
 
 
-def test_quorumtool_runs_on_host(daemon: Daemon) -> None:
+def test_quorumtool_can_query_daemon(daemon: Daemon) -> None:
     shown = daemon.run(["corosync-quorumtool", "-s"], check=True)
     assert "Quorate:          Yes" in shown.stdout
 
@@ -252,7 +252,7 @@ with cluster(Config(nodes=three_nodes()), pathlib.Path(sys.argv[1])) as whole:
 
 
 @pytest.mark.parametrize("victim", ["run", "keepers"])
-def test_killed_run_leaves_no_resources(
+def test_nothing_leaks_if_test_process_is_killed(
     real_corosync: None, tmp_path: Path, victim: str, request: pytest.FixtureRequest
 ) -> None:
     with subprocess.Popen(
@@ -318,7 +318,7 @@ async def test_polling_helper_returns_or_times_out() -> None:
         eventually(lambda: 0, within=0, otherwise=lambda: "never: it stays 0")
 
 
-def test_ctrl_c_under_trio_aborts_run() -> None:
+def test_ctrl_c_in_trio_test_stops_pytest() -> None:
     call = pytest_pyfunc_call()
     next(call)
     with pytest.raises(KeyboardInterrupt):

@@ -43,7 +43,7 @@ async def test_timeout_cancels_only_its_own_block() -> None:
 
 
 @all_backends()
-async def test_event_wait_times_out() -> None:
+async def test_waiting_for_an_event_times_out() -> None:
     event = backend.current().event()
     with move_on_after(0.01) as scope:
         await event.wait()
@@ -62,7 +62,7 @@ async def test_nested_scopes_expire_together() -> None:
 
 
 @all_backends(uvloop=True)
-async def test_zero_timeout_cancels_at_first_wait() -> None:
+async def test_zero_timeout_expires_at_first_await() -> None:
     reached = []
     with move_on_after(0) as scope:
         reached.append("the block")
@@ -264,7 +264,7 @@ async def test_cancelled_wait_for_any_leaves_no_waiter(
 
 
 @all_backends(without={"blocking": TASKS}, uvloop=True)
-async def test_double_cancel_does_not_cancel_parent() -> None:
+async def test_cancelling_twice_does_not_cancel_parent() -> None:
     async def cancel_again() -> None:
         try:
             await sleep(FOREVER)
@@ -280,7 +280,7 @@ async def test_double_cancel_does_not_cancel_parent() -> None:
 
 
 @all_backends(without={"blocking": TASKS}, uvloop=True)
-async def test_cancel_after_work_is_done_is_ignored() -> None:
+async def test_late_cancellation_is_ignored() -> None:
     """The background task cancels too late, so the result is still returned."""
 
     async def work() -> str:

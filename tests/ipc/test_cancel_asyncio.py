@@ -228,7 +228,7 @@ async def held(server_thread: ServerThread, connection: Connection, number: int)
 
 
 @all_backends(without=ASYNCIO_ONLY, uvloop=True)
-async def test_io_continues_after_task_is_cancelled(
+async def test_cancelled_task_does_not_stall_other_tasks(
     server_thread: ServerThread,
 ) -> None:
     """The task that was woken to take over the I/O is cancelled before it runs."""
@@ -343,7 +343,7 @@ async def test_request_succeeds_after_task_group_error(server_thread: ServerThre
 
 
 @all_backends(without=ASYNCIO_ONLY)
-async def test_request_is_undone_if_cancelled_late(
+async def test_answered_request_is_undone_if_cancelled(
     server_thread: ServerThread, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Another task is waiting for an event and performs the I/O."""

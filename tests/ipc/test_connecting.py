@@ -35,7 +35,7 @@ async def test_async_for_yields_events(simulated_cluster_in_thread):
 
 
 @all_backends()
-async def test_connect_error_raised_on_enter():
+async def test_async_with_raises_if_connection_fails():
     with pytest.raises(Library):
         async with Votequorum.initialize(address="@nobody-listens-here"):
             pass

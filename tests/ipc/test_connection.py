@@ -132,7 +132,7 @@ async def test_delayed_response_reaches_right_caller(
 
 
 @all_backends()
-async def test_deferred_call_can_be_cancelled(connection: Connection, every_daemon: AnyDaemon) -> None:
+async def test_qdevice_registration_can_be_cancelled(connection: Connection, every_daemon: AnyDaemon) -> None:
     """The connection remains usable afterwards."""
     register = votequorum.QDEVICE_REGISTER.encode(name="device")
     for is_frozen in [True, False] * 10:
@@ -170,7 +170,7 @@ async def test_send_tolerates_corrupt_control_block(socket_daemon: Daemon, noise
 
 
 @all_backends()
-async def test_shared_counters_return_to_zero(any_daemon: AnyDaemon) -> None:
+async def test_unread_message_counts_return_to_zero(any_daemon: AnyDaemon) -> None:
     """The simulator doesn't count the datagrams that it sends, so it only takes part with shared memory."""
     async with await connect("votequorum") as connection:
         start = votequorum.TRACKSTART.encode(context=1, track_flags=1)

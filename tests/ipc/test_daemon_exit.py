@@ -75,7 +75,9 @@ class Clients:
 
 
 @pytest.mark.parametrize("end", ENDS)
-async def test_daemon_exit_raises_library(start_daemon: StartDaemon, transport: Transport, end: str) -> None:
+async def test_calls_raise_when_daemon_exits(
+    start_daemon: StartDaemon, transport: Transport, end: str
+) -> None:
     """This covers idle handles, calls in flight and queued events, and checks for leaks."""
     daemon = start_daemon(Config(transport=transport))
     pid = daemon.pid
@@ -113,7 +115,7 @@ async def test_gc_removes_files_of_dead_daemon(start_daemon: StartDaemon, transp
         assert daemon.connections() == []
 
 
-async def test_zombie_daemon_files_are_removed() -> None:
+async def test_shm_files_are_removed_if_daemon_is_zombie() -> None:
     """The daemon is a zombie: it is a child of this process, and we haven't reaped it yet."""
     with simulated_cluster_in_process(nodes=1) as cluster:
         async with await Votequorum.initialize(address=cluster.address(1)) as handle:
@@ -147,7 +149,7 @@ async def end_simulated(cluster: SimulatedCluster, end: str) -> None:
 
 
 @pytest.mark.parametrize("end", ["killed", "stopped"])
-async def test_simulator_exit_raises_library(transport: Transport, end: str) -> None:
+async def test_calls_raise_when_simulator_exits(transport: Transport, end: str) -> None:
     with assert_no_leaks():
         async with simulated_cluster(1, transport=transport) as cluster:
             handles = [await cluster.connect(1) for _ in range(3)]

@@ -61,7 +61,7 @@ async def test_socket_stays_open_until_response(transport):
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 @all_backends()
-async def test_exit_rolls_back_pending_request(transport):
+async def test_pending_request_is_undone_at_exit(transport):
     def answer_once_exit_waits():
         eventually(lambda: exchange._unanswered[0].undo)
         clients.append(len(server.service.clients))
@@ -90,7 +90,7 @@ async def test_exit_does_not_undo_answered_request():
 
 
 @all_backends()
-async def test_wait_for_response_at_exit_is_bounded(monkeypatch):
+async def test_exit_does_not_wait_forever_for_response(monkeypatch):
     monkeypatch.setattr(lingering, "MAX_LINGER", 0.03)
     with threaded_server("shm") as server:
         await close_with_deferred_request(server)

@@ -16,7 +16,7 @@ from votequorum_ipc.testing import simulated_cluster_in_process
 
 @pytest.mark.parametrize("level", [logging.DEBUG, logging.INFO])
 @pytest.mark.slow
-def test_messages_logged_only_at_debug_level(caplog: pytest.LogCaptureFixture, level: int) -> None:
+def test_messages_are_logged_only_at_debug_level(caplog: pytest.LogCaptureFixture, level: int) -> None:
     with (
         simulated_cluster_in_process(nodes=3) as cluster,
         caplog.at_level(level, "votequorum_ipc"),

@@ -172,7 +172,7 @@ def test_response_after_one_minute_is_received(
 
 
 @pytest.mark.parametrize("backend_name", CLOCKED_RUNNERS)
-def test_response_arrives_if_ioctl_count_is_stale(
+def test_response_arrives_despite_stale_byte_count(
     server_thread: ServerThread, backend_name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The kernel may still count a notification byte that the service has already read."""
@@ -203,7 +203,7 @@ def test_connection_is_usable_after_timeout(
 
 
 @pytest.mark.parametrize("backend_name", ["trio", "asyncio"])
-def test_deferred_call_does_not_delay_events(
+def test_slow_response_does_not_delay_events(
     server_thread: ServerThread, backend_name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Later calls do wait for the deferred response."""

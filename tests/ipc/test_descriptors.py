@@ -69,7 +69,8 @@ def refused_without_a_loop(descriptors: int) -> bool:
             return "Too many open files" in str(error)
 
 
-def test_status_and_watcher_report_fd_exhaustion(daemon: Daemon) -> None:
+def test_running_out_of_fds_is_reported(daemon: Daemon) -> None:
+    """`cluster_status` raises, and the watcher reports UNKNOWN until file descriptors are free."""
     with assert_no_leaks(), blocking.watch_quorum() as watcher:
         assert blocking.cluster_status(timeout=DEADLINE).quorate
         with limit_free_fds(0):

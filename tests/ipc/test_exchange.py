@@ -229,7 +229,7 @@ def test_partial_send_is_resumed() -> None:
     assert [call.response for call in calls] == [b"1", b"2"]
 
 
-def test_awaited_calls_fail_under_flow_control() -> None:
+def test_flow_control_fails_only_awaited_calls() -> None:
     """A posted request has no caller that could retry it."""
     it = subject()
     it.wire.level = 1
@@ -274,7 +274,7 @@ SERVERS: Final = st.fixed_dictionaries(
 
 
 @given(SERVERS, st.booleans())
-def test_send_immediately_matches_queued_send(server: dict[str, Any], events_wanted: bool) -> None:
+def test_immediate_and_queued_sends_are_equivalent(server: dict[str, Any], events_wanted: bool) -> None:
     def outcome(short: bool) -> tuple[Any, ...]:
         it = subject()
         vars(it.wire).update({name: copy.copy(value) for name, value in server.items()})
@@ -337,7 +337,7 @@ def test_rollback_is_sent_before_later_calls() -> None:
     assert (calls[2].response, it.error) == (b"3", None)
 
 
-def test_cancelling_answered_call_sends_rollback() -> None:
+def test_answered_call_is_rolled_back_if_cancelled() -> None:
     it = subject()
     call, other = it.call(b"a", undo=undoing), it.call(b"b", undo=undoing)
     it.send()
@@ -356,7 +356,7 @@ def failing(_: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("undo", [lambda _: None, failing, None])
-def test_cancel_sends_nothing_if_undo_is_missing(undo: Undo | None) -> None:
+def test_no_rollback_is_sent_without_undo_request(undo: Undo | None) -> None:
     """The `undo` function may be missing, return None or raise."""
     it = subject()
     answered, under_way = it.call(b"a", undo=undo), it.call(b"b", undo=undo)

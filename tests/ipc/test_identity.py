@@ -177,7 +177,7 @@ REFUSAL = CONNECTION_RESPONSE.encode(
     ids=["default", "server_uids", "address"],
 )
 @pytest.mark.real_root
-async def test_root_cannot_reply_for_untrusted_listener(host: Host, arguments: dict[str, Any]) -> None:
+async def test_untrusted_listener_cannot_pose_as_root(host: Host, arguments: dict[str, Any]) -> None:
     """For example, another user could start a setuid program with the accepted socket as its stdout."""
     with host.namespace(), trio.socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as listener:
         await listener.bind(abstract("votequorum"))
@@ -198,7 +198,7 @@ async def test_root_cannot_reply_for_untrusted_listener(host: Host, arguments: d
 
 @pytest.mark.usefixtures("real_corosync")
 @pytest.mark.real_root
-async def test_any_user_may_create_the_given_socket() -> None:
+async def test_creator_of_passed_socket_is_not_checked() -> None:
     """If `address` is a connected socket, only the sender of the response must be trusted."""
     with as_nobody():
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_STREAM)

@@ -50,7 +50,7 @@ def test_handshake_error_does_not_mention_corosync(number):
 
 
 @pytest.mark.parametrize("is_unmapped", [False, True])
-def test_untrusted_uid_error_suggests_server_uids(monkeypatch, is_unmapped):
+def test_wrong_uid_error_explains_how_to_allow_it(monkeypatch, is_unmapped):
     """Pacemaker runs as hacluster, which doesn't make it an impostor."""
     monkeypatch.setattr(identity, "is_unmapped", lambda _: is_unmapped)
     server = Credentials(7, os.geteuid() + 1, 1)

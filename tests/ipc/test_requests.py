@@ -75,7 +75,7 @@ async def test_request_all_preserves_order(daemon: Daemon) -> None:
         assert await connection.request_all([]) == []
 
 
-async def test_batch_gets_try_again_under_flow_control(daemon: Daemon) -> None:
+async def test_batch_is_refused_during_flow_control(daemon: Daemon) -> None:
     """Each request gets `TryAgain` as its result. An oversized request raises `TooBig`."""
     async with await connect("votequorum") as connection:
         set_flow_control(daemon, 1)
@@ -87,9 +87,10 @@ async def test_batch_gets_try_again_under_flow_control(daemon: Daemon) -> None:
         assert len(await connection.request(GETINFO)) == GETINFO_SIZE
 
 
-async def test_request_all_returns_errors_on_disconnect(
+async def test_disconnect_fails_only_unanswered_requests(
     served: tuple[RecordingService, Connection],
 ) -> None:
+    """`request_all` returns the responses that arrived, and `Library` for each remaining request."""
     service, connection = served
     results: list[object] = []
 
@@ -175,7 +176,7 @@ async def test_one_way_cpg_mcast_is_delivered(daemon: Daemon) -> None:
         assert reply_error(answer) == CsErrorCode.OK
 
 
-async def test_one_way_backlog_does_not_block_corosync(
+async def test_cancelled_send_does_not_hang_corosync(
     shm_daemon: Daemon,
 ) -> None:
     """corosync blocks until it gets the notification byte for each request, so we must never delay one."""
@@ -200,7 +201,7 @@ async def test_one_way_backlog_does_not_block_corosync(
 
 
 @pytest.mark.parametrize("cancel_first", [False, True])
-async def test_undo_is_sent_before_next_request(
+async def test_cancelled_request_is_undone_before_next(
     served: tuple[RecordingService, Connection], cancel_first: bool
 ) -> None:
     """The undo request is sent before any later request."""

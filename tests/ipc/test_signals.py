@@ -188,7 +188,7 @@ def test_reentrant_call_completes_or_raises_busy(daemon):
 
 
 @pytest.mark.parametrize(("client", "call"), [(Votequorum, "getinfo"), (Cpg, "local_get")])
-def test_finalize_in_handler_is_safe_at_any_point(daemon, client, call):
+def test_signal_handler_can_finalize_at_any_point(daemon, client, call):
     with assert_no_leaks():
         for place in itertools.count(1, 2):
             handled = []
@@ -367,7 +367,7 @@ def test_fork_is_safe_at_any_point_of_call(shm_daemon):
 
 
 @pytest.mark.parametrize("method", ["getinfo", "dispatch", "close"])
-def test_timeout_is_safe_at_any_point_of_call(shm_daemon, blocking_clock, method):
+def test_timeout_at_any_point_loses_no_events(shm_daemon, blocking_clock, method):
     """The clock jumps past the deadline at each point in turn."""
 
     def jump():

@@ -25,7 +25,7 @@ from votequorum_ipc.types import TransportName
 
 
 @pytest.mark.parametrize("transport", TRANSPORTS)
-async def test_waiting_task_takes_over_reading(
+async def test_next_task_reads_when_the_reader_finishes(
     transport: TransportName,
 ) -> None:
     """The task that was woken to take over the I/O gets its response before it runs."""
@@ -90,7 +90,7 @@ async def test_response_is_not_lost_if_other_task_polls(
             nursery.cancel_scope.cancel()
 
 
-async def test_close_right_after_cancel_is_clean() -> None:
+async def test_cancel_then_close_raises_cancelled() -> None:
     """The task wakes up after the close. It must raise `Cancelled`, and not use a closed file descriptor."""
     service, address = DeferringService(), f"@held-{secrets.token_hex(8)}"
     raised = []
@@ -119,7 +119,7 @@ async def test_close_right_after_cancel_is_clean() -> None:
 
 
 @pytest.mark.parametrize("closed_before", [False, True])
-async def test_failed_connect_closes_given_socket(closed_before: bool) -> None:
+async def test_passed_socket_is_closed_if_connect_fails(closed_before: bool) -> None:
     given, other = socket.socketpair()
     with other, trio.CancelScope() as scope:
         if closed_before:

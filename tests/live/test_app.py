@@ -82,7 +82,7 @@ async def test_t_key_cycles_time_span(three_nodes: SimulatedClusterProxy) -> Non
 
 @pytest.mark.parametrize("key", ["q", "ctrl+c"])
 @in_asyncio
-async def test_quit_keys_exit(key: str) -> None:
+async def test_app_exits_on_q_or_ctrl_c(key: str) -> None:
     app = LiveApp(None, timeout=1)
     async with app.run_test() as pilot:
         assert app.return_code is None
@@ -142,7 +142,7 @@ async def test_state_is_unknown_if_responses_stop(three_nodes: SimulatedClusterP
 
 
 @in_asyncio
-async def test_unknown_period_starts_at_last_response(
+async def test_state_is_unknown_since_last_response(
     three_nodes: SimulatedClusterProxy,
 ) -> None:
     """The period ends with the next response."""
@@ -282,7 +282,7 @@ async def skipping_ahead(seconds: float) -> AsyncIterator[None]:
 
 
 @in_asyncio
-async def test_frozen_corosync_shows_unknown(shm_daemon: Daemon) -> None:
+async def test_state_is_unknown_if_corosync_is_frozen(shm_daemon: Daemon) -> None:
     """The timeout can only expire while the daemon is frozen, however busy the machine is."""
     async with running_app(None, patience=1000) as app:
         rows = await app.until(QuorumState.QUORATE, "1 of 1, 1 needed")

@@ -45,7 +45,7 @@ def test_missing_data_gives_no_prediction() -> None:
     assert outlook(None, 2, {}) == "If node 2 fails, the outcome is unknown"
 
 
-def test_inquorate_cluster_has_no_quorum_to_lose() -> None:
+def test_prediction_says_quorum_is_already_lost() -> None:
     with simulated_cluster_in_thread(3) as cluster:
         cluster.kill(2, 3)
         status = status_of(cluster)

@@ -106,7 +106,7 @@ async def test_large_terminal_has_legend(three_nodes: SimulatedClusterProxy) -> 
         assert_matches_snapshot("large", driver)
 
 
-def test_no_color_keeps_same_text(
+def test_disabling_color_does_not_change_text(
     three_nodes: SimulatedClusterProxy, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     coloured = asyncio.run(_screenshots(three_nodes))

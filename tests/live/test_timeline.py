@@ -171,7 +171,7 @@ def test_outage_is_logged_once() -> None:
     assert [line.text for line in timeline.lines] == ["quorum unknown: gone"]
 
 
-def test_each_time_slot_shows_its_worst_state() -> None:
+def test_worst_state_in_each_interval_is_shown() -> None:
     timeline = Timeline()
     timeline.record_view(view(), NOON)
     timeline.record_view(unknown(), NOON + 15)

@@ -35,7 +35,7 @@ async def register(cluster: SimulatedCluster, *, votes: bool) -> Votequorum:
     return device
 
 
-async def test_no_reason_when_quorate() -> None:
+async def test_explanation_is_empty_when_quorate() -> None:
     async with simulated_cluster(nodes=3) as cluster:
         assert await why(cluster) == ""
 

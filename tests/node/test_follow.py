@@ -108,7 +108,7 @@ async def test_first_query_reports_no_changes(
     assert (status.info.node_expected_votes, changes) == (6, [])
 
 
-async def test_members_are_tracked_with_votequorum_only(
+async def test_tracking_members_needs_only_votequorum(
     cluster3: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Without the quorum service, both lists are derived from the previous members."""
@@ -199,7 +199,7 @@ async def test_recovers_from_malformed_cmap_event(
     assert (view.state, view.members[0].name) == (QuorumState.QUORATE, "renamed")
 
 
-async def test_token_loss_suspends_quorum_until_new_ring(
+async def test_node_is_not_quorate_while_token_is_lost(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     """corosync updates the token age with a delay, so a new ring is enough to show that the token is back."""
@@ -212,7 +212,7 @@ async def test_token_loss_suspends_quorum_until_new_ring(
         assert (await follower.read(DEADLINE)).quorate
 
 
-async def test_status_is_trusted_briefly_after_new_ring(
+async def test_token_age_is_ignored_just_after_new_ring(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """corosync updates the token age late, so a high value is ignored just after a ring forms."""
@@ -293,7 +293,7 @@ DISAGREEING: dict[str, Callable[[NodeInfo, int], NodeInfo]] = {
 
 
 @pytest.mark.usefixtures("no_pauses")
-async def test_unstable_remote_votes_raise_try_again(
+async def test_ever_changing_votes_raise_try_again(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Node 3 gains one vote every time that the follower queries the members."""
@@ -321,7 +321,7 @@ async def test_conflicting_responses_raise_try_again(monkeypatch: pytest.MonkeyP
 
 
 @pytest.mark.usefixtures("no_pauses")
-async def test_quorate_with_too_few_votes_is_an_error(
+async def test_quorate_flag_with_too_few_votes_raises(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """This happens after a device withdraws its vote, until corosync updates the quorum state."""

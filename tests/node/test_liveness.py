@@ -30,12 +30,12 @@ def test_cancellation_does_not_reset_deadline(liveness):
     assert liveness.on_query(2) == 2.5
 
 
-def test_hang_gets_one_grace_period(liveness):
+def test_hung_daemon_delays_cancellation_only_once(liveness):
     delays = [liveness.on_cancel(now, is_silent=now > 1) for now in (1, 1.1, 2.4)]
     assert delays == pytest.approx([GRACE_PERIOD, 0, 0])
 
 
-def test_overdue_query_may_delay_cancellation(liveness):
+def test_cancellation_waits_for_overdue_query(liveness):
     """Otherwise, a caller with a timeout of 0 would never get the UNKNOWN view."""
     liveness.on_query(1)
     assert liveness.on_cancel(2.5, is_silent=True) > 0
@@ -67,7 +67,7 @@ def test_handshake_is_retried():
     assert delays == pytest.approx([GRACE_PERIOD, 0, 0.2])
 
 
-def test_undecided_quorum_is_reported_after_delay(liveness):
+def test_pending_decision_is_reported_after_delay(liveness):
     reported = []
     for now in (1, 1.9, 2, 3):
         liveness.on_query(now)

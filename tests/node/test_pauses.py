@@ -66,7 +66,7 @@ def test_pause_is_detected_despite_clock_jump():
     assert detector.is_suspect(1)
 
 
-def test_new_token_confirms_membership():
+def test_ring_is_trusted_after_fresh_totem_token():
     detector = detector_after(miss(age=1, delay=60))
     detector.on_ring(RING, 10, 0)
     detector.on_ring(RING, 11, 0.5)
@@ -74,7 +74,7 @@ def test_new_token_confirms_membership():
     assert not detector.is_suspect(0.6)
 
 
-def test_stale_token_does_not_confirm_membership():
+def test_ring_is_not_trusted_after_stale_token():
     """Tokens that were queued during the pause don't prove that the ring still exists."""
     detector = detector_after(miss(age=0, delay=60))
     for now, token_count in [(0, 10), (0.01, 12), (0.1, 14), (5, 14)]:
@@ -116,7 +116,7 @@ async def test_quorum_is_unknown_right_after_pause(autojump_clock, cluster):
 
 
 @pytest.mark.parametrize("patience", [1.5, 60, None])
-async def test_new_watcher_not_quorate_after_pause(autojump_clock, cluster, patience):
+async def test_new_watcher_is_not_quorate_after_pause(autojump_clock, cluster, patience):
     pause(cluster, 20, isolate=True)
     async with watch_quorum(cluster.address(1), patience=patience) as watcher, trio.open_nursery() as nursery:
         nursery.start_soon(cluster.keep_time)
@@ -173,7 +173,7 @@ async def test_service_is_not_allowed_to_run_after_pause(autojump_clock, cluster
 
 
 @pytest.mark.parametrize("seconds", [0.5, 3.2, 20])
-async def test_no_false_alarm_after_pause(autojump_clock, cluster, seconds):
+async def test_connected_node_stays_quorate_after_pause(autojump_clock, cluster, seconds):
     async with watch_quorum(cluster.address(1)) as watcher:
         await watcher.current()
         pause(cluster, seconds, isolate=False)
@@ -189,7 +189,7 @@ async def test_outdated_token_statistic_is_ignored(autojump_clock, cluster):
         assert (await watcher.current()).quorate
 
 
-async def test_partition_during_stats_read_is_detected(autojump_clock, monkeypatch):
+async def test_partition_during_status_query_is_detected(autojump_clock, monkeypatch):
     """The statistics are read after the status, which may be outdated by then."""
     is_intact = RingCheck.is_intact
 

@@ -28,7 +28,7 @@ def clear(cluster):
     cluster.set_statistic(1, TOKEN_AGE, UPTIME * 1000)
 
 
-async def test_clearing_stats_causes_no_false_alarm(autojump_clock, cluster):
+async def test_clearing_stats_is_not_seen_as_token_loss(autojump_clock, cluster):
     async def pass_token():
         await trio.sleep(1.5)  # after the iterator's next poll
         cluster.set_statistic(1, TOKEN_COUNT, 1)

@@ -201,7 +201,7 @@ def as_tuple(event: tuple[object, ...]) -> tuple[object, ...]:
     return tuple(tuple(part) if isinstance(part, list | tuple) else part for part in event)
 
 
-async def test_missing_daemon_is_unknown_until_started(
+async def test_state_is_unknown_until_daemon_starts(
     start_daemon: StartDaemon,
 ) -> None:
     daemon = start_daemon(Config())
@@ -220,7 +220,7 @@ async def test_missing_daemon_is_unknown_until_started(
             assert found.error is None
 
 
-async def test_hung_daemon_is_unknown_until_resumed(
+async def test_state_is_unknown_while_daemon_hangs(
     start_daemon: StartDaemon,
 ) -> None:
     daemon = start_daemon(Config(nodes=FIVE_VOTES))
@@ -241,7 +241,7 @@ async def test_hung_daemon_is_unknown_until_resumed(
             assert ExpectedVotesChanged(6) in view.changes
 
 
-async def test_isolated_node_not_quorate_after_resume(
+async def test_isolated_node_is_not_quorate_after_pause(
     start_cluster: StartCluster,
 ) -> None:
     cluster = start_cluster(Config(nodes=(Node(1), Node(2), Node(3))))
@@ -385,7 +385,7 @@ async def test_status_is_consistent_if_device_vote_flips(
     assert seen == {True, False}
 
 
-async def test_device_vote_decides_two_node_partition(
+async def test_only_node_with_device_vote_keeps_quorum(
     start_cluster: StartCluster,
 ) -> None:
     pair = start_cluster(Config(nodes=(Node(1), Node(2)), device=Device(model="votequorum-ipc", votes=1)))
@@ -487,7 +487,7 @@ async def test_number_of_connections_and_requests(
 # --- with the simulator ---
 
 
-async def test_request_count_for_new_membership(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_number_of_requests_per_membership_change(monkeypatch: pytest.MonkeyPatch) -> None:
     prepared, requests = Connection._new_call, 0
 
     def counted(connection: Connection, *args: Any) -> Any:
@@ -507,7 +507,7 @@ async def test_request_count_for_new_membership(monkeypatch: pytest.MonkeyPatch)
     assert (len(view.members), requests) == (16, 16 + 6)
 
 
-async def test_request_count_for_new_expected_votes(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_number_of_requests_after_setexpected(monkeypatch: pytest.MonkeyPatch) -> None:
     prepared, requests = Connection._new_call, 0
 
     def counted(connection: Connection, *args: Any) -> Any:
@@ -602,7 +602,7 @@ async def test_rejoin_is_not_reported_as_vote_change() -> None:
     ]
 
 
-async def test_current_method_does_not_wait_for_change() -> None:
+async def test_calling_current_does_not_wait_for_change() -> None:
     async with (
         simulated_cluster(3) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
@@ -709,7 +709,7 @@ async def test_excess_changes_are_dropped_and_counted(
         assert (await watcher.current()).dropped == 0
 
 
-async def test_event_queue_overflow_reconnects(
+async def test_watcher_reconnects_after_queue_overflow(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(exchange, "MAX_UNREAD_EVENT_BYTES", 3000)
@@ -866,7 +866,9 @@ async def test_waiting_task_gets_bad_handle_on_close() -> None:
     assert len(caught) == 1
 
 
-async def test_exception_in_block_is_not_wrapped() -> None:
+async def test_user_exception_propagates_unchanged() -> None:
+    """It must not be wrapped in an exception group."""
+
     async def fail(error: Exception, address: str) -> None:
         async with watch_quorum(address) as watcher:
             async for _ in watcher:
@@ -910,7 +912,7 @@ async def test_repeated_partitions_and_restarts_are_seen(transport: Literal["shm
 
 
 @pytest.mark.parametrize("refusal", [NotSupported, InvalidParam], ids=["corosync 2.4", "corosync 3.0"])
-async def test_old_corosync_still_reports_changes(
+async def test_watcher_supports_old_corosync_versions(
     monkeypatch: pytest.MonkeyPatch, refusal: type[CsError]
 ) -> None:
     """Old versions have neither quorum model 1 nor the statistics map."""

@@ -98,7 +98,7 @@ async def test_poller_sees_partition(autojump_clock, cluster, watcher, timeout):
 
 
 @short_timeouts
-async def test_poller_sees_lost_token(autojump_clock, cluster, watcher, timeout):
+async def test_poller_detects_totem_token_loss(autojump_clock, cluster, watcher, timeout):
     cluster.set_statistic(1, "stats.srp.time_since_token_last_received", 9000)
     view = await Poller(watcher, timeout).next_view(within=1 + 3 * INTERVAL)
     assert isinstance(view.error, BeingDecided)
@@ -160,7 +160,7 @@ async def test_stale_view_reports_quorum_as_unknown(autojump_clock, cluster, wat
     assert any(isinstance(change, MembershipChanged) for change in view.changes)
 
 
-async def test_hang_is_detected_across_cancelled_calls(autojump_clock, cluster, watcher):
+async def test_hang_is_detected_despite_cancellations(autojump_clock, cluster, watcher):
     """Each call to `current` is cancelled before the watcher's own timeout expires."""
     cluster.pause(1)
     views = []
@@ -189,7 +189,7 @@ async def test_hang_seen_by_another_task_is_reported(autojump_clock, cluster, wa
 
 
 @pytest.mark.parametrize("idle", [1.45, 60])
-async def test_cancelled_handshake_not_reported_as_hang(autojump_clock, cluster, monkeypatch, idle):
+async def test_cancelled_handshake_is_not_a_daemon_hang(autojump_clock, cluster, monkeypatch, idle):
     """corosync can't respond to a handshake that we have closed, so the next one gets the whole timeout."""
     initialize = Follower._initialize_quorum
 
@@ -316,7 +316,7 @@ async def test_mocked_watcher_methods_are_awaitable(name):
     assert await method() == "view"
 
 
-def test_sync_with_statement_raises_type_error():
+def test_non_async_with_statement_is_rejected():
     with pytest.raises(TypeError, match="use `async with`"), watch_quorum():
         pass
 

@@ -90,7 +90,7 @@ def expected_votes_in(views):
 
 
 @with_tasks
-async def test_concurrent_callers_share_query(cluster, monkeypatch):
+async def test_concurrent_calls_share_one_query(cluster, monkeypatch):
     """A caller does not share a query that started before its call."""
     early, late = [], []
     async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
@@ -158,7 +158,7 @@ async def test_initial_view_is_yielded_after_a_query(cluster):
 
 
 @with_tasks
-async def test_iterator_gets_change_found_by_query(with_device, no_polling):
+async def test_iterator_is_woken_when_query_finds_change(with_device, no_polling):
     """A device change that `current` finds wakes a waiting iterator, even without polling."""
     views = []
 

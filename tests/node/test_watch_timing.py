@@ -187,7 +187,7 @@ async def test_idle_poll_interval(
     assert [later - earlier for earlier, later in pairwise(times)] == pytest.approx([1, 1, 1])
 
 
-async def test_busy_retry_interval(
+async def test_busy_daemon_is_retried_every_100_ms(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     getquorate, times = Quorum.getquorate, []
@@ -205,7 +205,7 @@ async def test_busy_retry_interval(
 
 
 @pytest.mark.parametrize("patience", [0.5, 5])
-async def test_inconsistent_connection_is_replaced(
+async def test_inconsistent_responses_cause_reconnect(
     patience: float, autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ask = Follower._query

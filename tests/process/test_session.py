@@ -43,7 +43,7 @@ async def read_pid(directory):
 
 
 @pytest.mark.parametrize("status", [0, 3])
-async def test_daemon_outlives_command(run, tmp_path, status):
+async def test_daemonized_child_outlives_command(run, tmp_path, status):
     """The timeout of a later run must not kill the daemon either."""
     assert await run(f"{DAEMON}; exit {status}") == f"exit status {status}"
     pid = await read_pid(tmp_path)
@@ -67,7 +67,7 @@ async def test_background_job_is_terminated(run, tmp_path, job):
     assert not alive(await read_pid(tmp_path))
 
 
-async def test_cancel_kills_command_and_daemon(run, tmp_path):
+async def test_cancelling_also_kills_daemonized_child(run, tmp_path):
     assert await run("true") == "exit status 0"
     async with trio.open_nursery() as nursery:
         nursery.start_soon(run, f"{DAEMON}; sleep 60")

@@ -107,7 +107,9 @@ async def test_timeout_escalates_to_sigkill(
     assert not alive(int((tmp_path / "pid").read_text()))
 
 
-async def test_timeout_kills_other_process_groups(mock_clock: trio.testing.MockClock, tmp_path: Path) -> None:
+async def test_timeout_kills_child_in_new_process_group(
+    mock_clock: trio.testing.MockClock, tmp_path: Path
+) -> None:
     text = f"timeout 1000 sh -c 'echo $$ > {tmp_path}/child; exec sleep 1000'; true"
     await time_out(
         Command(text, timeout=DEADLINE, shell=True), mock_clock, lambda: text_of(tmp_path / "child")
@@ -115,7 +117,7 @@ async def test_timeout_kills_other_process_groups(mock_clock: trio.testing.MockC
     await eventually_async(lambda: not alive(int((tmp_path / "child").read_text())))
 
 
-async def test_cancel_kills_other_process_groups(tmp_path: Path) -> None:
+async def test_cancel_kills_child_in_new_process_group(tmp_path: Path) -> None:
     text = f"timeout 60 sh -c 'echo $$ > {tmp_path}/child; exec sleep 60'; true"
     command = Command(text, timeout=60, shell=True)
     async with trio.open_nursery() as nursery:
@@ -280,7 +282,7 @@ async def test_vote_needs_required_number_of_successes(
 
 
 @pytest.mark.parametrize("require", [0, 3])
-def test_out_of_range_require_option_is_rejected(require: int) -> None:
+def test_invalid_required_count_is_rejected(require: int) -> None:
     with pytest.raises(ValueError, match="require must be between 1 and"):
         Commands([Command("true", timeout=1)] * 2, require)
 

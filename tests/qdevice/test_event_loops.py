@@ -110,7 +110,7 @@ def test_asyncio_shutdown_withdraws_vote(pair):
     asyncio.run(until_flag(pair, REGISTERED, is_set=False))
 
 
-def test_blocked_loop_discards_vote(pair, monkeypatch):
+def test_vote_is_discarded_if_event_loop_stalls(pair, monkeypatch):
     """Another task blocks the event loop right after the callback returns True."""
     monkeypatch.setattr("votequorum_ipc.qdevice.run.MAX_VOTE_AGE", 0.05)
 

@@ -209,7 +209,7 @@ async def test_lease_race_has_one_winner(leases: LeaseFactory) -> None:
     assert sum(answers.values()) == 1
 
 
-async def test_slow_store_raises_timeout(lease_time) -> None:
+async def test_slow_lease_storage_raises_timeout(lease_time) -> None:
     class Slow:
         async def read(self) -> tuple[int, bytes] | None:
             lease_time(5)
@@ -429,7 +429,7 @@ async def test_callback_error_is_logged_once(tmp_path: Path) -> None:
     ],
     ids=["no argument", "no daemon"],
 )
-def test_example_startup_errors(
+def test_example_reports_startup_errors(
     name: str,
     arguments: list[str],
     code: int,

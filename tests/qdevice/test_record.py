@@ -111,7 +111,7 @@ def test_write_to_removed_directory_does_not_raise(tmp_path: Path) -> None:
         assert read_record(tmp_path / "lost", "device", None) is None
 
 
-def test_full_disk_keeps_last_record(tmp_path: Path) -> None:
+def test_last_record_is_kept_if_disk_is_full(tmp_path: Path) -> None:
     with open_recorder(tmp_path, "device", None) as record_ballot:
         record_ballot(BALLOT)
         [lock] = tmp_path.glob("*.lock")
@@ -162,7 +162,7 @@ def test_runtime_directory_lookup(monkeypatch: pytest.MonkeyPatch) -> None:
     assert runtime_directory() == Path("/run/a")
 
 
-def test_fcntl_ofd_constants_are_not_required(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_locking_does_not_need_f_ofd_constants(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("F_OFD_GETLK", "F_OFD_SETLK"):
         monkeypatch.delattr(f"fcntl.{name}", raising=False)
     with open_recorder(tmp_path, "device", None) as record_ballot:

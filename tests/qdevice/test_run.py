@@ -181,7 +181,7 @@ async def test_vote_follows_callback_result(
 
 
 @pytest.mark.parametrize("answer", [None, 1, "yes"])
-async def test_non_bool_result_votes_no(
+async def test_non_bool_result_casts_no_vote(
     autojump_clock, pair: SimulatedCluster, running: DeviceRunner, answer: Any
 ) -> None:
     async def vote(_: View) -> bool:
@@ -286,7 +286,9 @@ async def test_late_vote_is_discarded(mock_clock: trio.testing.MockClock, pair: 
         assert CAST not in await flags(pair)
 
 
-async def test_blocked_loop_discards_vote(mock_clock: trio.testing.MockClock, pair: SimulatedCluster) -> None:
+async def test_vote_is_discarded_if_event_loop_stalls(
+    mock_clock: trio.testing.MockClock, pair: SimulatedCluster
+) -> None:
     async with QuorumDevice("device", address=pair.address(1)) as device, trio.open_nursery() as nursery:
         view = await device.next_view()
 
@@ -565,7 +567,7 @@ def busy_once(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["initialize", "qdevice_register", "qdevice_master_wins", "trackstart"])
-async def test_registration_retried_when_busy(
+async def test_registration_is_retried_if_daemon_is_busy(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
     busy_once(monkeypatch, name)
@@ -728,9 +730,10 @@ async def test_config_check_is_retried_if_cmap_is_busy(
         assert REGISTERED not in await flags(cluster)
 
 
-async def test_timeouts_from_untrusted_uid_are_ignored(
+async def test_config_of_untrusted_server_is_ignored(
     autojump_clock, short_timeout_pair: SimulatedCluster
 ) -> None:
+    """The default timeouts apply if the server runs under an untrusted uid."""
     for user, believed in ((os.getuid(), Timeouts(0.15, 0.15)), (os.getuid() + 1, Timeouts())):
         settings = Settings(short_timeout_pair.address(1), {user})
         await settings.refresh()

@@ -80,7 +80,7 @@ def test_sync_timeout_is_not_used_for_dead_device() -> None:
     assert made.start_round(110.6).deadline == pytest.approx(119.6)
 
 
-def test_maximum_vote_lifetime_is_accurate() -> None:
+def test_vote_expires_at_its_maximum_lifetime() -> None:
     made = schedule(timeout=10.0, sync_timeout=30.0)
     # The worst case for a condition that was last true at t=100: the device polls as late as it can, and the
     # membership changes just before the vote would have expired.
@@ -116,7 +116,7 @@ durations = st.floats(0.01, 20.0)
     interval=durations,
     steps=st.lists(st.tuples(st.sampled_from(["poll", "late", "ring"]), durations), max_size=30),
 )
-def test_deadline_does_not_exceed_corosync_timer(
+def test_next_poll_is_due_before_vote_expires(
     timeouts: Timeouts, interval: float, steps: list[tuple[str, float]]
 ) -> None:
     """votequorum restarts its timer on each poll, and on a membership change unless it has expired."""

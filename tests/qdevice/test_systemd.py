@@ -39,7 +39,7 @@ def receive_variables(notifications: socket.socket) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("kind", ["path", "abstract"])
-def test_notify_sends_variables(tmp_path: Path, kind: str) -> None:
+def test_notify_sends_key_value_pairs(tmp_path: Path, kind: str) -> None:
     address = str(tmp_path / "notify") if kind == "path" else f"@votequorum-ipc-test-{os.getpid()}"
     with notify_socket(address) as notifications:
         Notifier({"NOTIFY_SOCKET": address}).notify(READY="1", STATUS="votes\nand\rmore=x")

@@ -190,7 +190,7 @@ async def test_warning_is_logged_if_unregister_hangs(
     assert [record.levelno for record in caplog.records] == [logging.WARNING]
 
 
-async def test_withdraws_after_lost_connection(autojump_clock, pair: SimulatedCluster) -> None:
+async def test_vote_is_withdrawn_after_connection_loss(autojump_clock, pair: SimulatedCluster) -> None:
     async with QuorumDevice("device", address=pair.address(1), master_wins=True) as device:
         await device.cast(True)
         # Simulate the socket being closed from outside the process.
@@ -208,7 +208,7 @@ def is_connected(device: QuorumDevice) -> bool:
     return True
 
 
-async def test_withdraws_after_queue_overflow(
+async def test_device_unregisters_despite_queue_overflow(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with QuorumDevice("device", address=pair.address(1)) as device:
@@ -217,7 +217,7 @@ async def test_withdraws_after_queue_overflow(
     assert REGISTERED not in await flags(pair)
 
 
-async def test_dead_daemon_needs_no_withdrawal(
+async def test_dead_daemon_causes_no_cleanup_errors(
     autojump_clock, pair: SimulatedCluster, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with QuorumDevice("device", address=pair.address(1), master_wins=True) as device:
@@ -331,9 +331,10 @@ async def test_daemon_exit_clears_cleanup_errors(
     assert device.left_behind == ()
 
 
-async def test_external_unregister_clears_cleanup_errors(
+async def test_removing_device_clears_cleanup_errors(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """Here another client has unregistered the device."""
     device = await device_with_leftovers(pair, monkeypatch)
     async with await pair.connect(1) as handle:
         await handle.qdevice_unregister("device")

@@ -155,7 +155,7 @@ def test_oversized_chunk_raises(ends: tuple[Ring, Ring], stem: str, size: int) -
         reader.read()
 
 
-def test_read_raises_if_semaphore_is_too_high(
+def test_spurious_semaphore_post_is_detected(
     ends: tuple[Ring, Ring],
 ) -> None:
     """The reader must not return an earlier message again."""

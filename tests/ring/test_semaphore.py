@@ -97,7 +97,7 @@ def _sleeps_on_a_futex(pid: int) -> bool:
     return Path(f"/proc/{pid}/syscall").read_text().split()[0] == str(futex_number())
 
 
-def test_post_wakes_waiter_if_waiter_count_is_zero(memory: GuardedMemory, path: str) -> None:
+def test_uncounted_waiter_is_still_woken(memory: GuardedMemory, path: str) -> None:
     """A C library wouldn't wake a waiter that it can't see. For example, musl can't see glibc's waiters."""
     with subprocess.Popen([sys.executable, "-c", WAIT, path], stdout=subprocess.PIPE, text=True) as waiter:
         try:

@@ -21,13 +21,13 @@ def rings_after(*events):
 
 
 @pytest.mark.parametrize("events", [(JOINED, INITIAL_RING), (INITIAL_RING, JOINED)], ids=["usual", "raced"])
-def test_initial_ring_reported_once(events):
+def test_first_ring_id_is_reported_once(events):
     """The ring may arrive before or after the join."""
     # corosync sends the initial ring early if another process's join is delivered before ours.
     assert rings_after(*events, JOINED) == [RING]
 
 
-def test_ring_not_reported_before_join():
+def test_ring_id_is_not_reported_before_joining():
     assert rings_after(INITIAL_RING) == []
 
 

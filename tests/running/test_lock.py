@@ -81,9 +81,10 @@ async def test_lease_is_reacquired_if_it_expires_unused(
 
 
 @all_backends()
-async def test_frozen_corosync_does_not_block(
+async def test_frozen_corosync_is_reported(
     shm_daemon: Daemon, instant_lock: None, lock_clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """Neither acquiring, renewing nor releasing the lock blocks on a frozen daemon."""
     with shm_daemon.frozen(), monkeypatch.context() as patch:
         patch.setattr(lock, "_RESPONSE_TIMEOUT", 0.05)
         async with aclosing(LockPermit("frozen", stop_within=0.1)) as permit:
@@ -137,7 +138,7 @@ async def test_old_corosync_version_is_rejected(
             await permit.next_permission()
 
 
-async def test_lease_expiry_is_blamed_on_corosync_crash(virtual_time: trio.testing.MockClock) -> None:
+async def test_lease_expires_if_corosync_crashes(virtual_time: trio.testing.MockClock) -> None:
     """The reason must say that nothing is listening, not that corosync is slow."""
     async with (
         simulated_cluster(nodes=1) as cluster,
@@ -194,7 +195,7 @@ async def test_reload_rechecks_configuration(
         await permit.release(final=True)
 
 
-async def test_lock_is_kept_without_new_connections(
+async def test_reload_needs_no_new_connections(
     shm_daemon: Daemon, instant_lock: None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """This happens if /dev/shm is full. We trigger a reload, so that the permit rereads the configuration."""

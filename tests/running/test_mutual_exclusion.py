@@ -51,7 +51,7 @@ def test_injected_defect_is_detected(rule: str) -> None:
 
 @pytest.mark.parametrize("stops_immediately", [False, True])
 @pytest.mark.parametrize("nodes", [2, 3])
-def test_one_holder_remains_after_split_brain(nodes: int, stops_immediately: bool) -> None:
+def test_one_node_holds_lock_after_split_brain(nodes: int, stops_immediately: bool) -> None:
     """With `--fenced`, both partitions run the command if fencing fails. One stops when they merge."""
     with quorum_ignored():
         for seed in range(FIRST_SEED, FIRST_SEED + 5):
@@ -72,7 +72,7 @@ def test_one_holder_remains_after_split_brain(nodes: int, stops_immediately: boo
             assert world.works[0] in works
 
 
-def test_one_holder_remains_when_partitions_merge() -> None:
+def test_one_node_keeps_lock_when_partitions_merge() -> None:
     """This must hold even if the other holder's command stops immediately."""
     first, second, waiting = members = [Contender(name, Terms(5, 1), 0) for name in ("a", "b", "c")]
     _run_in_ring([first], RingId(1, 1), 0)

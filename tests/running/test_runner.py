@@ -131,7 +131,7 @@ async def test_log_shows_why_quorum_is_unknown(near_deadline: float) -> None:
 
 
 @in_each_loop
-async def test_stop_message_shows_latest_cause(near_deadline: float) -> None:
+async def test_log_shows_latest_reason_for_stopping(near_deadline: float) -> None:
     """A change of detail is not logged, but it must not leave an outdated cause in the last message."""
     unknown = [Permission(near_deadline, "unknown", detail) for detail in ("it is slow", "it has crashed")]
     permit = ScriptedPermit(Permission(near_deadline, "yes"), *unknown)

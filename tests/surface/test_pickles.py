@@ -57,7 +57,7 @@ def test_config_and_latency_can_be_unpickled(release):
     Cluster(config, latency=latency).up(1)
 
 
-def test_parsed_conf_unpickles(release):
+def test_parsed_corosync_conf_can_be_unpickled(release):
     conf, current = load(release["examples"]["conf"]), parse_corosync_conf(CONF)
     assert (conf.cluster, conf.keys) == (current.cluster, current.keys)
     assert conf.before_upgrade == current.before_upgrade

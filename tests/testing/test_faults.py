@@ -47,7 +47,7 @@ def test_proxy_can_inject_faults(open_cluster):
         assert not quorate(cluster, 1)
 
 
-def test_stopped_node_ignores_new_ring_fault():
+def test_killed_node_does_not_form_a_new_ring():
     with simulated_cluster_in_thread(nodes=3) as cluster:
         cluster.kill(1)
         assert Happening("reform", (1,)).happen(cluster) == []

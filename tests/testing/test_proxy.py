@@ -34,7 +34,7 @@ from .support import Open, connected, quorate, thread_and_process
 
 
 @thread_and_process
-def test_changes_apply_before_returning(open_cluster: Open) -> None:
+def test_cluster_methods_take_effect_immediately(open_cluster: Open) -> None:
     steps: list[tuple[str, tuple[Any, ...]]] = [
         ("partition", ({1}, {2, 3})),
         ("heal", ()),
@@ -99,7 +99,7 @@ def test_kill_disconnects_clients() -> None:
             votequorum.getinfo(timeout=30)
 
 
-def test_call_with_latency_completes_in_real_time() -> None:
+def test_call_completes_despite_simulated_latency() -> None:
     """With `keep_time`, the simulated clock advances automatically."""
     options: dict[str, Any] = {"device": DeviceConfig(votes=1), "latency": Latency(seed=1)}
     with (
@@ -110,7 +110,7 @@ def test_call_with_latency_completes_in_real_time() -> None:
         assert votequorum.getinfo(timeout=30).qdevice_name == "d"
 
 
-def test_calls_fail_after_exit() -> None:
+def test_calls_raise_after_cluster_has_stopped() -> None:
     with simulated_cluster_in_thread(nodes=1) as cluster:
         address = cluster.address(1)
     with pytest.raises(RuntimeError, match="the simulated cluster has stopped"):

@@ -94,7 +94,7 @@ def test_calls_made_before_tracing_are_shown(fake):
     assert (call.at, pairs([call])) == (2, [(5, 5)])
 
 
-def test_calls_are_shown_once_response_arrives(fake):
+def test_earlier_calls_are_shown_after_response(fake):
     """If tracing starts during a call, earlier calls are not reported until that call is answered."""
     fake.call(1)
     fake.request(2)

@@ -53,7 +53,7 @@ def test_mergecap_output_is_readable(tmp_path):
     assert summary(read(merged)) == summary(read(VERSION_1)) * 2
 
 
-def test_each_section_has_its_own_settings(tmp_path):
+def test_file_sections_are_parsed_independently(tmp_path):
     """Link type, byte order, time resolution and time offset do not carry over between sections."""
     binary_resolution = struct.pack(">HHB3x", 9, 1, 0x80 | 10)
     offset = struct.pack(">HHq", 14, 8, 100)

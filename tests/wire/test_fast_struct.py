@@ -359,7 +359,7 @@ def test_invalid_values_fail_as_in_plain_struct(value):
                 request("own", 1, "req_own", *fields).encode(**values)
 
 
-def test_parsed_hook_is_called():
+def test_field_hook_is_called_after_parsing():
     seen = []
     hooked = ("second" / c.Int8un) * (lambda obj, _: seen.append(obj))
     FastStruct("first" / c.Int8un, hooked).parse(b"\x01\x02")

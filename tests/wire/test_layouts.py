@@ -185,7 +185,7 @@ def still_fits(layout: Layout, size: int) -> bool:
 @pytest.mark.parametrize("layout", [layout for layout in SHAPES if counts_of(layout)], ids=str)
 @given(data=st.data())
 @few
-def test_wrong_count_raises(layout: Layout, data: st.DataObject) -> None:
+def test_wrong_item_count_is_rejected(layout: Layout, data: st.DataObject) -> None:
     message = bytearray(layout.encode(**data.draw(fields_of(layout))))
     count = data.draw(st.sampled_from(counts_of(layout)))
     offset, integer = offset_and_format(layout, count)
@@ -322,7 +322,9 @@ def test_oversized_name_length_raises(layout: Layout, name: str, length: int) ->
         (b"abcde", 0, ""),
     ],
 )
-def test_name_ends_at_length_or_nul(layout: Layout, name: str, raw: bytes, length: int, text: str) -> None:
+def test_name_is_truncated_at_its_length_or_a_nul(
+    layout: Layout, name: str, raw: bytes, length: int, text: str
+) -> None:
     """A name ends at its length. Only a CPG group name may contain NUL."""
     field = named_fields(layout)[name]
     if not isinstance(field, MarCpgName):

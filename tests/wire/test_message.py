@@ -61,7 +61,7 @@ def test_parse_error_is_construct_error(raw, field):
         assert caught.value.field.endswith(field)
 
 
-def test_construct_select_picks_matching_message():
+def test_messages_can_be_parsed_with_select():
     """`construct.Select` picks the definition that matches the message."""
     either = c.Select(votequorum.GETINFO.construct, votequorum.SETVOTES.construct)
     assert either.parse(SETVOTES) == {"id": 2, "size": 24, "votes": 3, "nodeid": 2}
@@ -135,7 +135,8 @@ def test_unpickle_in_another_process():
     assert done.stdout == b"setvotes_request(votes=3, nodeid=2)\n"
 
 
-def test_dataclass_replace_changes_message_id():
+def test_layout_can_be_copied_with_new_id():
+    """`dataclasses.replace` gives a layout that encodes the new id."""
     assert wire.message_id(dataclasses.replace(votequorum.GETINFO, id=77).encode(nodeid=1)) == 77
 
 
@@ -160,7 +161,7 @@ def test_computed_fields_may_be_omitted(shop):
     assert layout.encode(numbers=[5, 6]) == struct.pack("=i4xi4x", 1, 20) + b"M\x02\x05\x06"
 
 
-def test_size_is_required_if_a_field_uses_it(shop):
+def test_size_dependent_field_needs_explicit_size(shop):
     layout = shop.request("blob", 1, "data" / c.Bytes(c.this.size - 16))
     assert layout.decode(layout.encode(size=18, data=b"ab")).data == b"ab"
     with pytest.raises(InvalidParam, match=r"blob request\.data"):
@@ -245,7 +246,7 @@ def test_construct_errors_can_be_copied(clone):
         assert (type(copied), str(copied), copied.path) == (caught.type, str(caught.value), caught.value.path)
 
 
-def test_compiled_struct_computes_item_count():
+def test_count_is_computed_in_compiled_struct():
     def compiled(field):
         return c.Struct("count" / CountOf(c.Int8un, "items"), "items" / field).compile()
 

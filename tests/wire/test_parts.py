@@ -13,7 +13,7 @@ from votequorum_ipc.wire import SERVICES, Kind, identify, quorum, setup, votequo
 from votequorum_ipc.wire.parts import parts, pieces
 
 
-def test_identify_recorded_messages():
+def test_recorded_messages_are_identified():
     for service in SERVICES:
         for frame in load(service):
             if layout := layout_of(service, frame):

@@ -67,7 +67,7 @@ def test_generator_exits_on_undescribed_field(tmp_path: Path, monkeypatch: pytes
 
 
 @pytest.mark.parametrize("text", ["layout: quorum / nothing", "layout: quorum", "nonsense: x"])
-def test_invalid_generator_directive_raises(text: str) -> None:
+def test_generator_rejects_invalid_directive(text: str) -> None:
     kind = text.split(":")[0]
     with pytest.raises(Drift):
         written(f"<!-- {text} -->\n<!-- /{kind} -->")

@@ -53,7 +53,7 @@ def test_request_is_identified_by_its_content(raw, layout):
     assert MESSAGES.from_client.build(parsed) == raw
 
 
-def test_handshake_is_still_identified():
+def test_handshake_is_not_mistaken_for_a_request():
     """Requests that accept any id must not shadow the handshake."""
     handshake = wire.setup.CONNECTION_REQUEST
     assert wire.identify(MESSAGES, handshake.encode(max_msg_size=1)) is handshake

@@ -53,7 +53,7 @@ We skip tests that start a new Python process, because imports take half a minut
 BOOTED = (
     "tests/ring/test_platform.py",
     "tests/ring/test_semaphore.py",
-    "tests/ipc/test_connection.py::test_shared_counters_return_to_zero",
+    "tests/ipc/test_connection.py::test_unread_message_counts_return_to_zero",
     "tests/ipc/test_connection.py::test_send_tolerates_corrupt_control_block",
     "tests/ipc/test_connection.py::test_raw_request_to_each_service",
     "tests/against_corosync/test_calls.py::test_getinfo_matches_libvotequorum",
@@ -162,7 +162,7 @@ CELLS = (
         "arm64",
         "qemu-aarch64",
         explained={
-            "tests/ring/test_semaphore.py::test_post_wakes_waiter_if_waiter_count_is_zero": (
+            "tests/ring/test_semaphore.py::test_uncounted_waiter_is_still_woken": (
                 "The test waits for arm64's futex system call number to appear in /proc, but under qemu-user "
                 "/proc shows the host's number."
             )

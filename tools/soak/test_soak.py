@@ -35,7 +35,7 @@ def events(*numbers: int) -> list[list[object]]:
 
 
 @pytest.mark.parametrize("numbers", [(0, 1, 2, 3, 4, 5), (2, 3, 4, 5), (2, 4, 5), (5,)])
-def test_tracker_may_start_in_middle_of_log(numbers: tuple[int, ...]) -> None:
+def test_client_may_miss_events_before_trackstart(numbers: tuple[int, ...]) -> None:
     assert gap(events(*numbers), LOG, until=6, lost=False) is None
 
 
@@ -60,7 +60,7 @@ def test_last_event_may_be_lost_in_crash() -> None:
     assert gap([*events(4, 5), ["quorum", "1.6", True, [1]]], LOG, until=6, lost=True) is None
 
 
-def test_events_logged_after_end_are_not_expected() -> None:
+def test_client_may_miss_events_after_it_stops() -> None:
     assert gap(events(1, 2), LOG, until=3.5, lost=False) is None
     assert gap(events(1, 2), LOG, until=6, lost=False)
 

@@ -179,7 +179,7 @@ async def test_status_is_unknown_without_provider(log: Path) -> None:
 BLOCKING_LOG = f'{LOG}; while [ ! -e "$LOG.go" ]; do sleep 0.01; done'
 
 
-async def test_changes_queue_while_hook_runs(log: Path) -> None:
+async def test_changes_are_queued_while_hook_runs(log: Path) -> None:
     """No change is lost, and each command sees the state at the time it starts."""
     async with simulated_cluster(nodes=3) as cluster, monitoring(cluster, BLOCKING_LOG, "quorum") as printer:
         await logged(log, "status: quorate")
@@ -383,7 +383,7 @@ def fake_ip(tmp_path: Path, log: Path) -> dict[str, str]:
         ("unknown", "", False, ""),
     ],
 )
-def test_floating_address_goes_to_first_member(
+def test_only_first_member_holds_floating_ip(
     fake_ip: dict[str, str], log: Path, state: str, members: str, has: bool, done: str
 ) -> None:
     """Only the first node of a quorate partition holds the address."""

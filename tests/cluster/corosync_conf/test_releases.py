@@ -71,7 +71,7 @@ def test_key_from_newer_release_warns() -> None:
     assert parse_corosync_conf(conf("ip_dscp: 46"), MAIN).warnings == ()
 
 
-def test_future_version_maps_to_main_branch() -> None:
+def test_future_version_is_treated_as_main_branch() -> None:
     assert (release("3.1.7"), release("3.1.11"), release("4.0")) == (REFERENCE, MAIN, MAIN)
 
 
@@ -119,7 +119,7 @@ def test_byte_0xa0_is_kept_inside_value():
     )
 
 
-def test_log_options_for_corosync_are_global():
+def test_corosync_log_options_are_stored_globally():
     """Options in a logging_daemon section named corosync are stored directly under logging."""
     keys = keys_in_3_1_10(conf(after="logging {\nlogging_daemon {\nname: corosync\ndebug: on\n}\n}\n"))
     assert [name for name in keys if name.startswith("logging.")] == ["logging.debug"]
