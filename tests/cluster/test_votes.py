@@ -131,12 +131,13 @@ def test_wait_for_all_applies_after_quorum_loss() -> None:
     assert quorate(cluster) == set()
 
 
-def test_quorum_returns_when_all_nodes_rejoin() -> None:
-    """This must also hold with `wait_for_all`."""
+def test_wait_for_all_ends_when_last_node_rejoins() -> None:
     cluster = cluster_of(3, wait_for_all=True)
     cluster.kill(3)
     cluster.kill(2)
-    cluster.up(2, 3)
+    cluster.up(2)
+    assert quorate(cluster) == set()
+    cluster.up(3)
     assert quorate(cluster) == {1, 2, 3}
 
 
@@ -181,6 +182,8 @@ def test_last_man_standing_requires_two_nodes() -> None:
     assert (quorate(cluster), info(cluster, 1).quorum) == ({1, 2}, 2)
     cluster.kill(2)
     assert quorate(cluster) == set()
+    cluster.advance(10)
+    assert (quorate(cluster), info(cluster, 1).quorum) == (set(), 2)
 
 
 def test_tie_breaker_keeps_last_node_quorate() -> None:
