@@ -8,10 +8,12 @@ deadline. The same timer enforces `CASE_TIMEOUT`.
 from __future__ import annotations
 
 import contextlib
+import functools
 import math
 import signal
+import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from types import FrameType
 from typing import Final
 
@@ -20,6 +22,9 @@ GRACE: Final = 1.0
 
 CASE_TIMEOUT: Final = 60.0
 """If a case runs for longer than this many seconds, we assume that it has hung and count it as a failure."""
+
+_RETRY_DELAY: Final = 0.1
+"""How many seconds to wait before repeating an alarm whose exception Python has discarded."""
 
 
 class Hangs(AssertionError):
@@ -49,12 +54,15 @@ class Deadline:
     def enforced(self) -> Iterator[None]:
         """Raise `OutOfTime` inside the block if it overruns the deadline."""
         previous_handler = signal.signal(signal.SIGALRM, self._on_alarm)
+        previous_hook = sys.unraisablehook
+        sys.unraisablehook = functools.partial(self._on_unraisable, previous_hook)
         self._arm()
         try:
             yield
         finally:
             signal.setitimer(signal.ITIMER_REAL, 0)
             signal.signal(signal.SIGALRM, previous_handler)
+            sys.unraisablehook = previous_hook
 
     @contextlib.contextmanager
     def case(self, seconds: float) -> Iterator[None]:
@@ -81,9 +89,23 @@ class Deadline:
     def _on_alarm(self, number: int, frame: FrameType | None) -> None:
         if self.interrupted or time.monotonic() < self._case_until:
             self.interrupted = True
-            # Rearm the timer in case the exception is swallowed, for example in a finalizer.
+            # Rearm the timer in case the interrupted code catches the exception.
             signal.setitimer(signal.ITIMER_REAL, CASE_TIMEOUT)
             raise OutOfTime
         self._case_until = math.inf
         self._arm()
         raise Hangs(f"timed out after {self._case_seconds} seconds")
+
+    def _on_unraisable(
+        self, previous_hook: Callable[[sys.UnraisableHookArgs], object], unraisable: sys.UnraisableHookArgs
+    ) -> None:
+        """Repeat the alarm if it fired in a finalizer or a garbage collector callback.
+
+        Python discards exceptions there. This is common, because a signal that arrives during a garbage
+        collection is handled in the callback that hypothesis installs.
+        """
+        if not isinstance(unraisable.exc_value, OutOfTime | Hangs):
+            previous_hook(unraisable)
+            return
+        self._case_until = time.monotonic()
+        signal.setitimer(signal.ITIMER_REAL, _RETRY_DELAY)

@@ -270,6 +270,50 @@ def test_suppressed_timeout_is_raised_again(
     assert (report.cases, report.failures) == (1, [])
 
 
+class Finalizer:
+    """Calls a function from `__del__`, where Python discards exceptions."""
+
+    def __init__(self, function: Callable[[], object]) -> None:
+        self.function = function
+
+    def __del__(self) -> None:
+        self.function()
+
+
+@pytest.fixture
+def unraisable(monkeypatch: pytest.MonkeyPatch) -> list[type[BaseException]]:
+    """The types of the exceptions that Python would print as "Exception ignored in"."""
+    types: list[type[BaseException]] = []
+    monkeypatch.setattr(sys, "unraisablehook", lambda report: types.append(report.exc_type))
+    return types
+
+
+@pytest.mark.parametrize("expected", [clock.OutOfTime, clock.Hangs])
+def test_alarm_in_finalizer_is_retried(expected, unraisable) -> None:
+    """The alarm can also fire in a garbage collector callback, such as the one that hypothesis installs."""
+    deadline = clock.Deadline()
+
+    def fire_alarm() -> None:
+        if expected is clock.Hangs:
+            deadline._case_until = time.monotonic()
+        signal.raise_signal(signal.SIGALRM)
+
+    def run_case() -> None:
+        Finalizer(fire_alarm)
+        assert not unraisable
+        while True:
+            time.sleep(0.01)
+
+    with pytest.raises(expected), deadline.enforced(), deadline.case(math.inf):
+        run_case()
+
+
+def test_other_finalizer_errors_are_shown(unraisable) -> None:
+    with clock.Deadline().enforced():
+        Finalizer(lambda: 1 / 0)
+    assert unraisable == [ZeroDivisionError]
+
+
 def test_fuzzing_stops_after_max_cases(tmp_path: Path) -> None:
     assert fuzz(target(Passing), minutes=math.inf, cases=250, directory=tmp_path).cases == 250
 
