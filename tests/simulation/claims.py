@@ -162,7 +162,8 @@ class _Figures:
     votes: dict[int, int] = field(default_factory=dict)
     devices: dict[int, InfoFlags] = field(default_factory=dict)
     partial: bool = False
-    """Whether dropped changes may have been about nodes that are no longer members."""
+    """Whether the watcher may know former members that we don't, from dropped changes or from a first status
+    that a cancelled call read."""
 
     def apply(self, change: Change) -> bool:
         """Apply a change, and return whether it had any effect."""
@@ -304,6 +305,7 @@ class WatchClaims(StatusClaims):
         self, view: QuorumView, gathered: list[Change], facts: list[Fact], fresh: bool, question: Question
     ) -> None:
         world = self.world
+        missed_first_status = fresh and bool(gathered)
         if fresh or self._life is None:
             # A cancelled call may have read the first state, and these changes are relative to that one.
             if gathered and not self.program.cancels:
@@ -320,6 +322,8 @@ class WatchClaims(StatusClaims):
         elif self._figures is not None:
             for change in gathered:
                 self._figures.apply(change)
+        if missed_first_status and self._figures is not None:
+            self._figures.partial = True
         self._judge_expected(view, gathered, fresh)
 
     def _advance(self, view: QuorumView, told: list[Told], facts: list[Fact]) -> None:
