@@ -32,35 +32,35 @@ def main(names: tuple[str, ...], kinds: tuple[str, ...], sample: int | None, see
 
 
 async def _main(
-    names: tuple[str, ...], kinds: tuple[str, ...], sample: int | None, chance: random.Random
+    names: tuple[str, ...], kinds: tuple[str, ...], sample: int | None, rng: random.Random
 ) -> int:
     violations: list[str] = []
-    ends: Counter[str] = Counter()
+    outcomes: Counter[str] = Counter()
     with Progress(console=Console(stderr=True)) as progress:
         for transport in TRANSPORTS:
             async with (
                 simulated_cluster(1, transport=transport, device=DeviceConfig(votes=1)) as cluster,
-                subject(cluster.address(1)) as one,
+                subject(cluster.address(1)) as runner,
             ):
                 for name in names:
-                    trace = await one.trace(name)
+                    trace = await runner.trace(name)
                     violations += [
                         f"{name}: {call} is missing from the tables of faults" for call in unlisted(trace)
                     ]
-                    every = cases(name, trace)
-                    chosen = [case for case in every if not kinds or case.call in kinds]
-                    chosen = chance.sample(chosen, min(sample, len(chosen))) if sample else chosen
+                    all_cases = cases(name, trace)
+                    chosen = [case for case in all_cases if not kinds or case.call in kinds]
+                    chosen = rng.sample(chosen, min(sample, len(chosen))) if sample else chosen
                     for case in progress.track(chosen, description=f"{transport} {name}"):
-                        outcome = await one.run(case)
-                        ends[_end(outcome.failures, outcome.injected)] += 1
-                        if wrong := verdict(case, outcome):
-                            violations.append(f"{transport}, {wrong}")
-    click.echo(", ".join(f"{count} {end}" for end, count in sorted(ends.items())))
+                        outcome = await runner.run(case)
+                        outcomes[_outcome_label(outcome.failures, outcome.injected)] += 1
+                        if violation := verdict(case, outcome):
+                            violations.append(f"{transport}, {violation}")
+    click.echo(", ".join(f"{count} {label}" for label, count in sorted(outcomes.items())))
     click.echo("\n".join(violations) if violations else "violations: none")
     return int(bool(violations))
 
 
-def _end(failures: tuple[str, ...], injected: bool) -> str:
+def _outcome_label(failures: tuple[str, ...], injected: bool) -> str:
     if not injected:
         return "not reached"
     return ", ".join(sorted(set(failures))) or "succeeded"

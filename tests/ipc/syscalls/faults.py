@@ -42,6 +42,8 @@ FAULTS: Final[Mapping[str, tuple[str, ...]]] = {
     "pwrite64": ("ENOMEM", "ENOSPC"),
     "poll": ("EINTR", "ENOMEM"),
     "futex": ("EAGAIN", "EINTR"),
+    "mkdir": ("EACCES", "ENOSPC", "EROFS"),
+    "rename": ("EACCES", "ENOSPC", "EROFS"),
     "unlink": ("EACCES", "ENOENT", "EROFS"),
     "unlinkat": ("EACCES", "ENOENT", "EROFS"),
     "rmdir": ("EACCES", "ENOENT", "ENOTEMPTY"),

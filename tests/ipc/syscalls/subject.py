@@ -30,29 +30,29 @@ def main() -> None:
         # Import now what would be imported on first use. This daemon may not support every scenario.
         with contextlib.suppress(CsError, ExceptionGroup):
             trio.run(scenario, address)
-    while name := _hear():
+    while name := _receive():
         child = os.fork()
         if not child:
             _child(SCENARIOS[name], address)
         _, status = os.waitpid(child, 0)
-        _say(status=status)
+        _send(status=status)
 
 
 def _child(scenario: Scenario, address: str | None) -> NoReturn:
     # A failure while trio itself is starting or stopping doesn't count as an outcome of the scenario.
     try:
-        trio.run(_once, scenario, address)
+        trio.run(_run_once, scenario, address)
     except BaseException as error:
-        _say(outcome=_names(error), text="".join(traceback.format_exception(error)))
-        _hear()
+        _send(outcome=_names(error), text="".join(traceback.format_exception(error)))
+        _receive()
     os._exit(0)
 
 
-async def _once(scenario: Scenario, address: str | None) -> None:
+async def _run_once(scenario: Scenario, address: str | None) -> None:
     gc.disable()
     await trio.testing.wait_all_tasks_blocked()  # trio's own tasks have started
-    _say(pid=os.getpid())
-    _hear()
+    _send(pid=os.getpid())
+    _receive()
     try:
         await scenario(address)
     except BaseException as error:
@@ -60,8 +60,8 @@ async def _once(scenario: Scenario, address: str | None) -> None:
     else:
         outcome, text = [], ""
     gc.collect()
-    _say(outcome=outcome, text=text)
-    _hear()
+    _send(outcome=outcome, text=text)
+    _receive()
     os._exit(0)
 
 
@@ -72,11 +72,11 @@ def _names(error: BaseException) -> list[str]:
     return ["CsError" if isinstance(error, CsError) else type(error).__name__]
 
 
-def _say(**fields: Any) -> None:
+def _send(**fields: Any) -> None:
     os.writev(1, [json.dumps(fields).encode() + b"\n"])
 
 
-def _hear() -> str:
+def _receive() -> str:
     """Return the next line of input without its newline, or an empty string at EOF."""
     line, character = b"", bytearray(1)
     while os.readv(0, [character]) and character != b"\n":

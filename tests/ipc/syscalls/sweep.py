@@ -28,7 +28,7 @@ from harness.waiting import eventually_async
 
 from .faults import FAULTS, NEVER_FAIL
 
-IN_TIME: Final = 20.0
+SCENARIO_TIMEOUT: Final = 20.0
 """The timeout for a scenario, in seconds. Most take a fraction of a second, but some need a few retries."""
 
 _CALL: Final = re.compile(r"(?<= )[a-z]\w*\(.*")
@@ -67,7 +67,7 @@ class Subject:
         """For internal use; call `subject` instead."""
         self._process = process
         self._directory = directory
-        self._heard = b""
+        self._buffer = b""
 
     async def trace(self, scenario: str) -> list[str]:
         """Run a scenario without a fault; return its calls, as strace prints them."""
@@ -83,48 +83,53 @@ class Subject:
 
     async def _run(self, scenario: str, options: Sequence[str]) -> tuple[Outcome, list[str]]:
         file = self._directory / "trace"
-        await self._say(scenario)
-        pid = int((await self._hear())["pid"])
+        await self._send(scenario)
+        pid = int((await self._receive())["pid"])
         before = _open_resources(pid)
         # Pids get reused, so a killed daemon may have left files for an earlier process with this pid.
-        strangers = _shared(pid)
+        stale_files = _shared_directories(pid)
         async with _traced(pid, file, options):
-            await self._say("go")
-            with trio.move_on_after(IN_TIME) as limit:
-                heard = await self._hear()
+            await self._send("go")
+            with trio.move_on_after(SCENARIO_TIMEOUT) as limit:
+                message = await self._receive()
             if limit.cancelled_caught:
-                heard, after = {"outcome": ["hangs"], "text": f"not done within {IN_TIME:g} s"}, before
+                message, after = (
+                    {"outcome": ["hangs"], "text": f"not done within {SCENARIO_TIMEOUT:g} s"},
+                    before,
+                )
                 os.kill(pid, signal.SIGKILL)
             else:
                 after = _open_resources(pid)
-                await self._say("end")
-        await self._hear()
-        await eventually_async(lambda: _shared(pid) <= strangers, otherwise="shared files removed")
+                await self._send("end")
+        await self._receive()
+        await eventually_async(
+            lambda: _shared_directories(pid) <= stale_files, otherwise="shared files removed"
+        )
         trace = file.read_text(errors="replace").splitlines()
         outcome = Outcome(
-            failures=tuple(heard["outcome"]),
-            text=heard["text"],
+            failures=tuple(message["outcome"]),
+            text=message["text"],
             descriptors=after[0] - before[0],
             mappings=after[1] - before[1],
             injected=any("(INJECTED)" in line for line in trace),
         )
         return outcome, trace
 
-    async def _say(self, line: str) -> None:
+    async def _send(self, line: str) -> None:
         assert self._process.stdin
         await self._process.stdin.send_all(f"{line}\n".encode())
 
-    async def _hear(self) -> Any:
+    async def _receive(self) -> Any:
         assert self._process.stdout
-        while b"\n" not in self._heard:
+        while b"\n" not in self._buffer:
             more = await self._process.stdout.receive_some()
             assert more, "the subject has ended"
-            self._heard += more
-        line, _, self._heard = self._heard.partition(b"\n")
+            self._buffer += more
+        line, _, self._buffer = self._buffer.partition(b"\n")
         return json.loads(line)
 
 
-def _shared(pid: int) -> set[Path]:
+def _shared_directories(pid: int) -> set[Path]:
     """The directories of the files that a client process shares with its daemons."""
     return {*Path("/dev/shm").glob(f"qb-*-{pid}-*")}
 
@@ -139,18 +144,24 @@ async def subject(address: str | None = None, command: Sequence[str] = ()) -> As
         "tests.ipc.syscalls.subject",
         *([address] if address else []),
     ]
-    # Small allocations must not request memory from the kernel in the middle of a scenario.
-    environment = {**os.environ, "PYTHONPATH": str(ROOT), "MALLOC_TOP_PAD_": str(64 << 20)}
-    process = await trio.lowlevel.open_process(
-        argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment
-    )
-    try:
-        with tempfile.TemporaryDirectory() as directory:
+    with tempfile.TemporaryDirectory() as directory:
+        environment = {
+            **os.environ,
+            "PYTHONPATH": str(ROOT),
+            # Small allocations must not request memory from the kernel in the middle of a scenario.
+            "MALLOC_TOP_PAD_": str(64 << 20),
+            # Keep the quorum device's state files out of /run.
+            "RUNTIME_DIRECTORY": directory,
+        }
+        process = await trio.lowlevel.open_process(
+            argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment
+        )
+        try:
             yield Subject(process, Path(directory))
-    finally:
-        process.kill()
-        with trio.CancelScope(shield=True):
-            await process.wait()
+        finally:
+            process.kill()
+            with trio.CancelScope(shield=True):
+                await process.wait()
 
 
 @contextlib.asynccontextmanager
@@ -160,11 +171,11 @@ async def _traced(pid: int, file: Path, options: Sequence[str]) -> AsyncIterator
     strace = await trio.lowlevel.open_process(argv, stderr=subprocess.PIPE)
     assert strace.stderr
     try:
-        said = b""
-        while b" attached" not in said:
+        output = b""
+        while b" attached" not in output:
             more = await strace.stderr.receive_some()
-            assert more, f"strace cannot attach: {said.decode()}"
-            said += more
+            assert more, f"strace cannot attach: {output.decode()}"
+            output += more
         yield
         await strace.wait()
     finally:
@@ -182,21 +193,21 @@ def _open_resources(pid: int) -> tuple[int, int]:
 
 def cases(scenario: str, trace: Sequence[str]) -> list[Case]:
     """Every case of a scenario with this trace."""
-    made = _counted(trace)
+    counts = _count_calls(trace)
     return [
         Case(scenario, call, error, number)
         for call, errors in FAULTS.items()
         for error in errors
-        for number in range(1, made[call] + 1)
+        for number in range(1, counts[call] + 1)
     ]
 
 
 def unlisted(trace: Sequence[str]) -> list[str]:
     """Return the system calls in a trace that `faults` doesn't list, and that therefore have no cases."""
-    return sorted(_counted(trace).keys() - FAULTS.keys() - NEVER_FAIL)
+    return sorted(_count_calls(trace).keys() - FAULTS.keys() - NEVER_FAIL)
 
 
-def _counted(trace: Sequence[str]) -> Counter[str]:
+def _count_calls(trace: Sequence[str]) -> Counter[str]:
     return Counter(call.partition("(")[0] for call in trace)
 
 
