@@ -16,8 +16,8 @@ import click
 from harness import leftovers, requirements
 
 from . import machine
-from .measure import alternate, clients_of_a_daemon
-from .table import ROWS, table, write_into_page
+from .measure import alternate, daemon_with_clients
+from .table import ROWS, table, update_page
 
 RESULTS: Final = Path(__file__).parent / "results" / "latest.json"
 
@@ -40,14 +40,14 @@ def main(quick: bool, baseline: str | None, dry_run: bool, only: tuple[str, ...]
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # Otherwise every run would compile the package.
     rounds, calls = (1, 96) if quick else (20, 960)
     rows = [row for row in ROWS if not only or row.command in only]
-    with clients_of_a_daemon(baseline) as clients:
+    with daemon_with_clients(baseline) as clients:
         measured = [(row, alternate(rounds, clients.sides(row, calls))) for row in rows]
-    text = table(measured, machine.sentence(), baseline)
+    text = table(measured, machine.description(), baseline)
     click.echo(text)
     if not (quick or dry_run or only):
         results = [row._asdict() | {"rounds": rounds} for row, rounds in measured]
         RESULTS.write_text(json.dumps(results, indent=1) + "\n")
-        write_into_page(text)
+        update_page(text)
 
 
 if __name__ == "__main__":

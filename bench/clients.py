@@ -160,7 +160,7 @@ async def serve_in_loop(run_tasks: Callable[[Callable[[int], Any], int], Any]) -
             print(flush=True)
 
 
-def under_trio() -> None:
+def run_trio() -> None:
     import trio
 
     async def run_tasks(function: Callable[[int], Any], count: int) -> None:
@@ -171,7 +171,7 @@ def under_trio() -> None:
     trio.run(serve_in_loop, run_tasks)
 
 
-def under_asyncio() -> None:
+def run_asyncio() -> None:
     import asyncio
 
     async def run_tasks(function: Callable[[int], Any], count: int) -> None:
@@ -230,9 +230,9 @@ def with_ctypes() -> Commands:
 def main(backend: str, *once: str) -> None:
     """Run a client."""
     if backend == "trio":
-        under_trio()
+        run_trio()
     elif backend == "asyncio":
-        under_asyncio()
+        run_asyncio()
     elif backend == "unlocked":
         serve(unlocked())
     else:

@@ -10,7 +10,7 @@ import subprocess
 from pathlib import Path
 
 
-def sentence() -> str:
+def description() -> str:
     """Return the line that follows the table."""
     processor = re.search(r"^model name\s*: (.*)$", Path("/proc/cpuinfo").read_text(), re.MULTILINE)
     corosync = subprocess.run(["corosync", "-v"], capture_output=True, text=True, check=True).stdout

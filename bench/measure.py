@@ -27,7 +27,7 @@ BACKENDS: Final = ("blocking", "logging", "asyncio", "trio")
 
 CTYPES_COMMANDS: Final = ("getinfo", "connect", "once", "memory")
 
-SLOWER: Final = {"mcast": 3, "connect": 20, "trackstart": 5, "once": 200}
+CALL_DIVISORS: Final = {"mcast": 3, "connect": 20, "trackstart": 5, "once": 200}
 """Slow commands are repeated less often than `getinfo`, by these factors."""
 
 
@@ -79,7 +79,7 @@ class Clients:
             for file in files:
                 by_connection[file.parent] += file.stat().st_blocks
             return max(by_connection.values()) / 2
-        count = max(1, calls // SLOWER.get(command, 1))
+        count = max(1, calls // CALL_DIVISORS.get(command, 1))
         if command == "once":
             return self.start([*self._argv[name], "once"], count)
         assert process.stdin
@@ -107,7 +107,7 @@ class Clients:
         if row.others in CTYPES_COMMANDS:
             sides["ctypes"] = lambda: self.run("ctypes", row.others, calls)
         if row.tool:
-            sides["tool"] = lambda: self.start(row.tool.split(), max(1, calls // SLOWER["once"]))
+            sides["tool"] = lambda: self.start(row.tool.split(), max(1, calls // CALL_DIVISORS["once"]))
         return sides
 
 
@@ -142,7 +142,7 @@ def alternate(rounds: int, sides: Mapping[str, Callable[[], float]]) -> dict[str
 
 
 @contextlib.contextmanager
-def clients_of_a_daemon(baseline: str | None = None) -> Iterator[Clients]:
+def daemon_with_clients(baseline: str | None = None) -> Iterator[Clients]:
     """Start a corosync and all clients on one CPU. `baseline` is a commit to compare with."""
     with contextlib.ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="bench-")))

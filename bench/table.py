@@ -80,11 +80,11 @@ def _cell(rounds: Rounds, name: str, unit: str) -> str:
     if unit == "µs" and value >= 1000:
         value /= 1000
         unit = "ms"
-    text = f"{_short(value)} {unit}"
+    text = f"{_format_number(value)} {unit}"
     if name == "ours":
         return text
     ratio = median_ratio(rounds[name], rounds["ours"])
-    return f"{text} ({_ratio(ratio)}x)"
+    return f"{text} ({_format_ratio(ratio)}x)"
 
 
 def median_ratio(dividends: Sequence[float], divisors: Sequence[float]) -> float:
@@ -92,14 +92,14 @@ def median_ratio(dividends: Sequence[float], divisors: Sequence[float]) -> float
     return statistics.median(a / b for a, b in zip(dividends, divisors, strict=True))
 
 
-def _ratio(value: float) -> str:
-    return f"{value:.2f}" if value < 10 else _short(value)
+def _format_ratio(value: float) -> str:
+    return f"{value:.2f}" if value < 10 else _format_number(value)
 
 
-def _short(value: float) -> str:
+def _format_number(value: float) -> str:
     return f"{value:,.0f}" if value >= 100 else f"{value:.2g}"
 
 
-def write_into_page(text: str, page: Path = PAGE) -> None:
+def update_page(text: str, page: Path = PAGE) -> None:
     """Replace the page's table."""
     page.write_text(_TABLE.sub(lambda found: found[1] + text + found[3], page.read_text()))

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import functools
 
-from .measure import alternate, clients_of_a_daemon
+from .measure import alternate, daemon_with_clients
 from .table import median_ratio
 
 ROUNDS = 40
@@ -16,7 +16,7 @@ CALLS = 960
 
 def main() -> None:
     """Print the median of the per-round ratios."""
-    with clients_of_a_daemon() as clients:
+    with daemon_with_clients() as clients:
         sides = {
             name: functools.partial(clients.run, name, "getinfo", CALLS) for name in ("blocking", "unlocked")
         }

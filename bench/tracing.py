@@ -8,7 +8,7 @@ import subprocess
 import sys
 import time
 
-from .measure import Clients, clients_of_a_daemon, cpu_time
+from .measure import Clients, cpu_time, daemon_with_clients
 
 CALLS_PER_SECOND = 10_000
 IDLE_SECONDS = 10
@@ -23,7 +23,7 @@ def start_trace() -> subprocess.Popen[str]:
     return trace
 
 
-def calls_seen(clients: Clients) -> int:
+def count_traced_calls(clients: Clients) -> int:
     """Make calls for one second, and return how many of them were traced."""
     trace = start_trace()
     begin = time.perf_counter()
@@ -37,7 +37,7 @@ def calls_seen(clients: Clients) -> int:
     return int(found[1])
 
 
-def idle_share() -> float:
+def idle_cpu_fraction() -> float:
     """Return the fraction of a CPU that the tracer uses when there is no traffic."""
     trace = start_trace()
     before = cpu_time(trace.pid)
@@ -49,6 +49,6 @@ def idle_share() -> float:
 
 
 if __name__ == "__main__":
-    with clients_of_a_daemon() as clients:
-        print(f"calls seen: {calls_seen(clients) / CALLS_PER_SECOND:.1%}")
-        print(f"idle CPU use: {idle_share():.1%}")
+    with daemon_with_clients() as clients:
+        print(f"calls seen: {count_traced_calls(clients) / CALLS_PER_SECOND:.1%}")
+        print(f"idle CPU use: {idle_cpu_fraction():.1%}")

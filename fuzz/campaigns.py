@@ -35,7 +35,7 @@ run isn't enough. Extra runs are cheap, since they spend most of their time wait
 """
 
 
-def find_again(name: str, minutes: float, seed: int) -> set[str]:
+def run_campaign(name: str, minutes: float, seed: int) -> set[str]:
     """Run a campaign, and print how long it took to rediscover each known bug.
 
     Returns:
@@ -54,12 +54,12 @@ def find_again(name: str, minutes: float, seed: int) -> set[str]:
             for run in wait([*runs]):
                 assert isinstance(run, Connection)
                 try:
-                    looks_like = run.recv()
+                    matches = run.recv()
                 except EOFError:
                     del runs[run]
                     continue
-                click.echo(f"{time.monotonic() - start:5.0f} s  {looks_like}, by seed {runs[run]}")
-                missing.difference_update(looks_like.split(", "))
+                click.echo(f"{time.monotonic() - start:5.0f} s  {matches}, by seed {runs[run]}")
+                missing.difference_update(matches.split(", "))
     for finding in sorted(missing):
         click.echo(f"not found: {finding}")
     return missing
@@ -109,7 +109,7 @@ def main(names: tuple[str, ...], minutes: float, seed: int | None) -> None:
     """Run the campaigns against corosync. Exit with status 1 if a known bug is not found."""
     if seed is None:
         seed = secrets.randbits(32)
-    missing = [find_again(name, minutes, seed) for name in names or CAMPAIGNS]
+    missing = [run_campaign(name, minutes, seed) for name in names or CAMPAIGNS]
     if any(missing):
         sys.exit(1)
 

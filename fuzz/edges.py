@@ -26,7 +26,7 @@ VARIABLE: Final = "COROSYNC_EDGES"
 
 MAX_INPUT_SIZE: Final = 4096
 
-_RANDOM_SHARE: Final = 0.1
+_RANDOM_FRACTION: Final = 0.1
 """The fraction of inputs that are random instead of mutated."""
 
 
@@ -81,13 +81,13 @@ class Guide:
         self._untried = [path.read_bytes() for path in sorted(directory.iterdir())]
         self._stored: list[bytes] = []
 
-    def step(self, try_out: Callable[[bytes], bytes | None]) -> None:
+    def step(self, fuzz_one_input: Callable[[bytes], bytes | None]) -> None:
         """Run the test on the next input, and save the input if it reaches a new edge.
 
-        `try_out` is hypothesis's `fuzz_one_input`. If the test fails, its exception propagates.
+        `fuzz_one_input` is hypothesis's `fuzz_one_input`. If the test fails, its exception propagates.
         """
         self._edges.take()
-        choices = try_out(self._next())
+        choices = fuzz_one_input(self._next())
         if choices is not None and self._edges.take():
             self._stored.append(choices)
             name = hashlib.sha256(choices).hexdigest()[:16]
@@ -96,7 +96,7 @@ class Guide:
     def _next(self) -> bytes:
         if self._untried:
             return self._untried.pop()
-        if not self._stored or self._random.random() < _RANDOM_SHARE:
+        if not self._stored or self._random.random() < _RANDOM_FRACTION:
             return self._random.randbytes(self._random.randrange(16, 1024))
         candidates = self._stored
         if self._random.random() < 0.5:

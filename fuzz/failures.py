@@ -67,7 +67,7 @@ class Replay:
 
 
 @contextlib.contextmanager
-def opened(target: Target, directory: Path) -> Iterator[Session]:
+def open_session(target: Target, directory: Path) -> Iterator[Session]:
     """Open a session, and load the state that earlier runs saved in `directory`."""
     with target.session() as session:
         if keep_in := getattr(session, "keep_in", None):
@@ -75,7 +75,7 @@ def opened(target: Target, directory: Path) -> Iterator[Session]:
         yield session
 
 
-def fails(session: Session, case: Any, deadline: Deadline) -> Exception | None:
+def run_case(session: Session, case: Any, deadline: Deadline) -> Exception | None:
     """Run a case. Return the exception that it raised, or None if it passed.
 
     This must be called inside `deadline.enforced()`.
@@ -96,7 +96,7 @@ def repeat(session: Session, case: Any, deadline: Deadline) -> Repetition:
     errors: list[Exception | None] = []
     until = min(time.monotonic() + REPEAT_TIMEOUT, deadline.until)
     while len(errors) < REPETITIONS and time.monotonic() < until and not _gone(errors):
-        errors.append(fails(session, case, deadline))
+        errors.append(run_case(session, case, deadline))
     failed = sum(error is not None for error in errors)
     return Repetition(failed, len(errors))
 
@@ -147,10 +147,10 @@ def replay(target: Target, name: str, directory: Path, times: int = REPETITIONS)
     label = ""
     deadline = Deadline()
     while len(errors) < times and not _gone(errors):
-        with deadline.enforced(), opened(target, directory) as session:
+        with deadline.enforced(), open_session(target, directory) as session:
             if label_of := getattr(session, "label", None):
                 label = label_of(case)
-            errors.append(fails(session, case, deadline))
+            errors.append(run_case(session, case, deadline))
     failed = [error for error in errors if error is not None]
     return Replay(
         now=Repetition(len(failed), len(errors)),

@@ -86,12 +86,12 @@ def signature(steps: tuple[Step, ...]) -> frozenset[str]:
     use the features of the requests.
     """
     found = set().union(*features(steps))
-    damage = set().union(*map(_damage, steps))
-    requests = {feature for feature in found - damage if not feature.startswith("connect to ")}
-    return frozenset(damage or requests or found)
+    violations = set().union(*map(_violations, steps))
+    requests = {feature for feature in found - violations if not feature.startswith("connect to ")}
+    return frozenset(violations or requests or found)
 
 
-def without_damage(step: Step) -> Step:
+def without_violations(step: Step) -> Step:
     """Return a copy of a `Connect` or `Send` step with its transport parameters reset to valid values.
 
     Any other kind of step is returned unchanged.
@@ -112,13 +112,13 @@ def features(steps: Sequence[Step]) -> list[set[str]]:
     services: dict[int, str] = {}
     found = []
     for step in steps:
-        of_step = set(_damage(step))
+        step_features = set(_violations(step))
         if isinstance(step, Connect):
             services[step.connection] = step.service
-            of_step.add(f"connect to {step.service}")
+            step_features.add(f"connect to {step.service}")
         elif isinstance(step, Send):
-            of_step.add(_request(step, services.get(step.connection, "nobody")))
-        found.append(of_step)
+            step_features.add(_request(step, services.get(step.connection, "nobody")))
+        found.append(step_features)
     return found
 
 
@@ -133,7 +133,7 @@ def _request(step: Send, service: str) -> str:
     return f"{service} request {int.from_bytes(step.data[:4], sys.byteorder, signed=True)}"
 
 
-def _damage(step: Step) -> Iterator[str]:
+def _violations(step: Step) -> Iterator[str]:
     """Yield the ways in which a step violates the transport protocol."""
     match step:
         case Connect() if step.max_msg_size < HONEST_SIZE:
@@ -141,7 +141,7 @@ def _damage(step: Step) -> Iterator[str]:
         case Handshake():
             yield f"{'unfinished' if step.stay else 'broken off'} handshake with {step.service}"
         case Send():
-            yield from _send_damage(step)
+            yield from _send_violations(step)
         case Bell():
             yield "doorbells for nothing"
         case Post():
@@ -156,7 +156,7 @@ def _damage(step: Step) -> Iterator[str]:
             yield f"{step.way} {step.part} truncated"
 
 
-def _send_damage(step: Send) -> Iterator[str]:
+def _send_violations(step: Send) -> Iterator[str]:
     if step.bells < step.posts:
         yield "fewer doorbells than chunks"
     if step.bells > step.posts:

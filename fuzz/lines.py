@@ -41,7 +41,7 @@ _SERVICES: Final = {
 
 
 @dataclass
-class Reached:
+class LineCoverage:
     """The line coverage of one component. Each line is a (file name, line number) pair."""
 
     all: set[tuple[str, int]] = field(default_factory=set)
@@ -52,7 +52,7 @@ class Reached:
         return f"{share:4.0%}  {len(self.reached):4} of {len(self.all):4}"
 
 
-def part_of(file: str, function: str) -> str:
+def component_of(file: str, function: str) -> str:
     """Return the component that a line belongs to, or "" if the line is in code that clients can't reach."""
     name = Path(file).name
     if name in _SERVICES:
@@ -61,24 +61,24 @@ def part_of(file: str, function: str) -> str:
     return _FILES.get(name, "")
 
 
-def lines(prefix: Path) -> dict[str, Reached]:
+def lines(prefix: Path) -> dict[str, LineCoverage]:
     """Return the coverage of each component.
 
     Raises:
         OSError: If gcov is not installed.
         subprocess.CalledProcessError: If gcov fails.
     """
-    parts: dict[str, Reached] = defaultdict(Reached)
+    components: dict[str, LineCoverage] = defaultdict(LineCoverage)
     for report in _reports(prefix):
         for file in report["files"]:
             for line in file["lines"]:
-                part = parts[part_of(file["file"], line.get("function_name", ""))]
-                place = Path(file["file"]).name, line["line_number"]
-                part.all.add(place)
+                component = components[component_of(file["file"], line.get("function_name", ""))]
+                location = Path(file["file"]).name, line["line_number"]
+                component.all.add(location)
                 if line["count"]:
-                    part.reached.add(place)
-    parts.pop("", None)
-    return dict(sorted(parts.items()))
+                    component.reached.add(location)
+    components.pop("", None)
+    return dict(sorted(components.items()))
 
 
 def _counters(prefix: Path) -> list[Path]:
@@ -109,8 +109,8 @@ def main(prefix: Path, reset: bool) -> None:
             f"no coverage data in {prefix}/build; "
             "run the instrumented corosync first, and stop it with SIGTERM"
         )
-    for part, reached in lines(prefix).items():
-        click.echo(f"{reached}  {part}")
+    for component, reached in lines(prefix).items():
+        click.echo(f"{reached}  {component}")
 
 
 if __name__ == "__main__":

@@ -28,7 +28,7 @@ from .edges import Guide
 from .failures import (
     Repetition,
     case_file,
-    opened,
+    open_session,
     recording_case,
     recover_crashed_cases,
     repeat,
@@ -59,7 +59,7 @@ _QUIET: Final = settings(
     deadline=None, suppress_health_check=list(HealthCheck), report_multiple_bugs=False, print_blob=False
 )
 
-_CUT_SHORT: Final = "The run reached its time limit before this case was shrunk or repeated."
+_TIME_LIMIT_NOTE: Final = "The run reached its time limit before this case was shrunk or repeated."
 
 
 class NoCoverage(Exception):
@@ -170,7 +170,7 @@ class _Run:
             examples = min(examples, self.max_cases - self.report.cases)
         options = _settings(self.target, examples, self._database)
         if self.target.machine is not None:
-            self._round_of_machine(session, seed_, options)
+            self._machine_round(session, seed_, options)
             return
         unknown_part = getattr(session, "unknown_part", lambda case: case)
 
@@ -184,23 +184,23 @@ class _Run:
         if guide is None:
             property_holds()
             return
-        try_out: Any = property_holds  # The `hypothesis` attribute is not typed.
+        test: Any = property_holds  # The `hypothesis` attribute is not typed.
         for _ in range(CASES_PER_ROUND):
             if self.over:
                 break
-            guide.step(try_out.hypothesis.fuzz_one_input)
+            guide.step(test.hypothesis.fuzz_one_input)
 
-    def _round_of_machine(self, session: Session, seed_: int, options: settings) -> None:
+    def _machine_round(self, session: Session, seed_: int, options: settings) -> None:
         assert self.target.machine is not None
         cases: list[Any] = []
 
-        def ended(case: Any) -> None:
+        def on_complete(case: Any) -> None:
             cases[:] = [case]
             self._count()
             self.progress(self.report)
 
         try:
-            run_machine(self.target.machine(session, ended), options, seed_)
+            run_machine(self.target.machine(session, on_complete), options, seed_)
         except Exception as error:
             # The last case that hypothesis runs is the shrunk one.
             self.failing = cases[0], error
@@ -250,11 +250,11 @@ class _Run:
         self.report.failures.append(store(self.target.name, case, description, repetition, self.directory))
         self.failing = None
 
-    def end(self) -> Report:
+    def finish(self) -> Report:
         """Return the report. If the run was cut short while handling a failure, store that failure first."""
         if self.failing:
             case, error = self.failing
-            self._store(case, f"{_CUT_SHORT}\n{short_traceback(error)}", Repetition(1, 1))
+            self._store(case, f"{_TIME_LIMIT_NOTE}\n{short_traceback(error)}", Repetition(1, 1))
         self.report.seconds = time.monotonic() - self._start
         return self.report
 
@@ -290,7 +290,7 @@ def fuzz(
         # Failing cases can be very long, and hypothesis warns when it prints one.
         warnings.filterwarnings("ignore", "Generating overly large repr")
         try:
-            with opened(target, directory) as session:
+            with open_session(target, directory) as session:
                 run.run_rounds(session, random.Random(first_seed))
         except KeyboardInterrupt:
             run.report.interrupted = True
@@ -298,7 +298,7 @@ def fuzz(
             # The interrupted code may have converted `OutOfTime` to any other exception.
             if not deadline.interrupted:
                 raise
-    return run.end()
+    return run.finish()
 
 
 def _settings(target: Target, examples: int, database: ExampleDatabase | None) -> settings:

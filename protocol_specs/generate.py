@@ -53,7 +53,7 @@ _HEADERS: Final = {
 }
 
 
-class Drift(Exception):
+class MarkerError(Exception):
     """A marker in the specification is invalid."""
 
 
@@ -67,7 +67,7 @@ def _layout_table(subject: str, old: str) -> Iterator[str]:
     for line in old.splitlines():
         if found := _ROW.match(line):
             meanings[found[1]] = found[2].strip()
-    declaration, summary, header = _declared(service, message)
+    declaration, summary, header = _layout_details(service, message)
     yield from summary
     yield "| offset | type | field | meaning |"
     yield "|---|---|---|---|"
@@ -85,23 +85,23 @@ def _layout_table(subject: str, old: str) -> Iterator[str]:
             yield f"| {part.offset} | {part.size} bytes | | padding |"
 
 
-def whole_size(declaration: c.Struct) -> str:
+def size_formula(declaration: c.Struct) -> str:
     """Return the size of a message as a formula, such as "48 + 4 * view_list_entries"."""
     *_, end = parts(c.Struct(*declaration.subcons, "end" / c.Pass))
     return end.offset
 
 
-def _declared(service: str, message: str) -> tuple[c.Struct, list[str], Kind | None]:
+def _layout_details(service: str, message: str) -> tuple[c.Struct, list[str], Kind | None]:
     if message in STRUCTURES:
         return (
             STRUCTURES[message],
-            [f"The structure is {whole_size(STRUCTURES[message])} bytes long.", ""],
+            [f"The structure is {size_formula(STRUCTURES[message])} bytes long.", ""],
             None,
         )
     layout = _layout(service, message)
     since = f" Added in corosync {layout.since}." if layout.since[:1].isdigit() else ""
     newer = " Added after corosync 3.1.10." if layout.since.startswith("after") else ""
-    size = whole_size(layout.construct)
+    size = size_formula(layout.construct)
     return (
         layout.construct,
         [f"`struct {layout.c_name}`, id {layout.id}, {size} bytes.{since}{newer}", ""],
@@ -112,7 +112,7 @@ def _declared(service: str, message: str) -> tuple[c.Struct, list[str], Kind | N
 def _header_text(service: str, message: str, declaration: c.Struct) -> str:
     layout = _layout(service, message)
     kind = "request" if layout.kind is Kind.REQUEST else "response"
-    return f"{kind} header: `id` {layout.id}, `size` {whole_size(declaration)}"
+    return f"{kind} header: `id` {layout.id}, `size` {size_formula(declaration)}"
 
 
 def _messages_table(service: str, old: str) -> Iterator[str]:
@@ -120,7 +120,7 @@ def _messages_table(service: str, old: str) -> Iterator[str]:
     yield "| id | kind | message | bytes | since |"
     yield "|---|---|---|---|---|"
     for layout in SERVICES[service]:
-        size = whole_size(layout.construct)
+        size = size_formula(layout.construct)
         anchor = str(layout).replace(" ", "-").lower()
         since = layout.since or "always"
         yield f"| {layout.id} | {layout.kind.value} | [{layout.name}](#{anchor}) | {size} | {since} |"
@@ -175,17 +175,17 @@ def _layout(service: str, message: str) -> Layout:
     for layout in SERVICES.get(service, ()):
         if str(layout) == message:
             return layout
-    raise Drift(f"unknown message {service} / {message}")
+    raise MarkerError(f"unknown message {service} / {message}")
 
 
 def _parts(subject: str, count: int) -> list[str]:
     parts = subject.split(" / ")
     if len(parts) != count:
-        raise Drift(f"{subject!r} must have {count} parts")
+        raise MarkerError(f"{subject!r} must have {count} parts")
     return parts
 
 
-def written(text: str) -> str:
+def regenerate(text: str) -> str:
     """Return a document with all generated blocks updated.
 
     Raises:
@@ -196,7 +196,7 @@ def written(text: str) -> str:
     def block(found: re.Match[str]) -> str:
         begin, kind, subject, old, end = found.groups()
         if kind not in _WRITERS:
-            raise Drift(f"unknown kind of block {kind!r}")
+            raise MarkerError(f"unknown kind of block {kind!r}")
         return "\n".join([begin.rstrip("\n"), "", *_WRITERS[kind](subject or "", old), "", end])
 
     return _BLOCK.sub(block, text)
@@ -218,7 +218,7 @@ def missing() -> list[str]:
     return problems
 
 
-def without_meaning(text: str) -> list[str]:
+def undescribed_fields(text: str) -> list[str]:
     """Return an error message for each field that still has "?" in its "meaning" column."""
     problems = []
     for _, _, subject, table, _ in _BLOCK.findall(text):
@@ -240,11 +240,11 @@ def main(arguments: list[str]) -> None:
     for name in DOCUMENTS:
         text = path(name).read_text()
         try:
-            new = written(text)
-        except (Drift, KeyError) as problem:
+            new = regenerate(text)
+        except (MarkerError, KeyError) as problem:
             problems.append(f"{name}.md: {problem}")
             continue
-        problems += [f"{name}.md: {field}" for field in without_meaning(new)]
+        problems += [f"{name}.md: {field}" for field in undescribed_fields(new)]
         if new != text and "--check" in arguments:
             problems.append(f"{name}.md is out of date; run `python -m protocol_specs.generate`")
         elif new != text:

@@ -60,12 +60,12 @@ class Relay(threading.Thread):
     therefore treats the connection as if it came directly from the client.
     """
 
-    def __init__(self, place: Host, name: str, daemon: Daemon, service: str) -> None:
-        """Listen on the abstract socket `name` on the host `place`, and relay to `service` on `daemon`."""
+    def __init__(self, host: Host, name: str, daemon: Daemon, service: str) -> None:
+        """Listen on the abstract socket `name` on `host`, and relay to `service` on `daemon`."""
         super().__init__(daemon=True)
         self.request = b""
         self.response = b""
-        with place.namespace():
+        with host.namespace():
             self._listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         self._listener.bind(abstract_address(name))
         self._listener.listen()
@@ -111,14 +111,14 @@ class Relay(threading.Thread):
 Transport = Literal["shm", "socket"]
 
 
-def setup(shm: Daemon, sockets: Daemon, place: Host) -> list[Frame]:
+def setup(shm: Daemon, sockets: Daemon, host: Host) -> list[Frame]:
     """Record the handshake and the shared-memory structures for each transport."""
-    return [*_over_shared_memory(shm, place), *_over_sockets(sockets), *_refused(shm, place)]
+    return [*_over_shared_memory(shm, host), *_over_sockets(sockets), *_refused(shm, host)]
 
 
-def _over_shared_memory(daemon: Daemon, place: Host) -> list[Frame]:
-    relay = Relay(place, "votequorum", daemon, "votequorum")
-    with place.namespace():
+def _over_shared_memory(daemon: Daemon, host: Host) -> list[Frame]:
+    relay = Relay(host, "votequorum", daemon, "votequorum")
+    with host.namespace():
         client = CVotequorum()
     with client:
         (directory,) = daemon.connections()
@@ -154,9 +154,9 @@ def _over_sockets(daemon: Daemon) -> list[Frame]:
     ]
 
 
-def _refused(daemon: Daemon, place: Host) -> list[Frame]:
-    relay = Relay(place, "cmap", daemon, "cmap")
-    place.run(["corosync-cmapctl"], uid=_NOBODY, gid=_NOBODY)
+def _refused(daemon: Daemon, host: Host) -> list[Frame]:
+    relay = Relay(host, "cmap", daemon, "cmap")
+    host.run(["corosync-cmapctl"], uid=_NOBODY, gid=_NOBODY)
     relay.join()
     context = (
         "The client's user is not listed in the configuration, so the daemon refuses the connection with "
@@ -179,15 +179,15 @@ def _handshake(relay: Relay, transport: str, context: str, client: str, case: st
 
 
 def _versions() -> Origin:
-    shown = subprocess.run(["corosync", "-v"], capture_output=True, text=True, check=True).stdout
-    found = re.search(r"version '([^']*)'", shown)
-    assert found, shown
+    output = subprocess.run(["corosync", "-v"], capture_output=True, text=True, check=True).stdout
+    found = re.search(r"version '([^']*)'", output)
+    assert found, output
     libqb = ctypes.c_char_p.in_dll(ctypes.CDLL("libqb.so.100"), "qb_ver_str").value or b""
     c_library = " ".join(platform.libc_ver())
     return Origin(found[1], libqb.decode(), f"{platform.system()} {platform.machine()}, {c_library}")
 
 
-class Machines:
+class Daemons:
     """Starts daemons as the scenarios need them."""
 
     def __init__(self, directory: Path, stack: contextlib.ExitStack) -> None:
@@ -209,48 +209,48 @@ class Machines:
     def cluster(self) -> Cluster:
         """Return the shared three-node cluster."""
         if self._cluster is None:
-            whole = cluster(Config(nodes=three_nodes(), knet=True), self.directory("cluster"))
-            self._cluster = self._stack.enter_context(whole)
+            nodes = cluster(Config(nodes=three_nodes(), knet=True), self.directory("cluster"))
+            self._cluster = self._stack.enter_context(nodes)
         return self._cluster
 
 
-def _votequorum(machines: Machines) -> list[Frame]:
+def _votequorum(daemons: Daemons) -> list[Frame]:
     return [
-        *scenarios.votequorum_one_node(machines.node("device", device=Device(votes=1))),
-        *scenarios.votequorum_membership(machines.cluster()),
-        *scenarios.refusal(machines.node("refusal")),
+        *scenarios.votequorum_one_node(daemons.node("device", device=Device(votes=1))),
+        *scenarios.votequorum_membership(daemons.cluster()),
+        *scenarios.refusal(daemons.node("refusal")),
     ]
 
 
-def _setup(machines: Machines) -> list[Frame]:
-    shm, sockets = machines.node("shm"), machines.node("socket", "socket")
-    with contextlib.closing(Host(machines.directory("relay"))) as place:
-        return setup(shm, sockets, place)
+def _setup(daemons: Daemons) -> list[Frame]:
+    shm, sockets = daemons.node("shm"), daemons.node("socket", "socket")
+    with contextlib.closing(Host(daemons.directory("relay"))) as host:
+        return setup(shm, sockets, host)
 
 
-RECORDINGS: Final[dict[str, Callable[[Machines], list[Frame]]]] = {
+RECORDINGS: Final[dict[str, Callable[[Daemons], list[Frame]]]] = {
     "setup": _setup,
     "votequorum": _votequorum,
-    "quorum": lambda machines: scenarios.quorum(machines.cluster()),
-    "cmap": lambda machines: scenarios.cmap(machines.node("cmap")),
-    "cfg": lambda machines: scenarios.cfg(machines.node("cfg")),
-    "cpg": lambda machines: scenarios.cpg(machines.node("cpg")),
+    "quorum": lambda daemons: scenarios.quorum(daemons.cluster()),
+    "cmap": lambda daemons: scenarios.cmap(daemons.node("cmap")),
+    "cfg": lambda daemons: scenarios.cfg(daemons.node("cfg")),
+    "cpg": lambda daemons: scenarios.cpg(daemons.node("cpg")),
 }
 
 
 @contextlib.contextmanager
-def _machines() -> Iterator[Machines]:
+def _daemons() -> Iterator[Daemons]:
     with tempfile.TemporaryDirectory() as directory, contextlib.ExitStack() as stack:
-        yield Machines(Path(directory), stack)
+        yield Daemons(Path(directory), stack)
 
 
 def main(services: list[str]) -> None:
     """Record the given services, or all services if the list is empty."""
     if reason := requirements.missing():
         sys.exit(reason)
-    with _machines() as machines:
+    with _daemons() as daemons:
         for service in services or RECORDINGS:
-            frames = RECORDINGS[service](machines)
+            frames = RECORDINGS[service](daemons)
             save(service, _versions(), frames)
             print(f"{service}: {len(frames)} frames")
 

@@ -97,7 +97,7 @@ def _tracking(c: CVotequorum, tape: Tape) -> None:
 
 
 def _device(c: CVotequorum, tape: Tape, daemon: Daemon) -> None:
-    ring = (daemon.status() or _never()).ring_id
+    ring = (daemon.status() or _no_status()).ring_id
     poll, register = _VQ + "votequorum_qdevice_poll", _VQ + "votequorum_qdevice_register"
     context = "No device is registered, so the poll fails with `CS_ERR_NOT_EXIST` (12)."
     tape.step("without device", context, poll, lambda: c.qdevice_poll(b"Example", 1, ring))
@@ -145,49 +145,49 @@ def _flags(c: CVotequorum) -> int:
     return int(c.getinfo(0)[1]["flags"])
 
 
-def _never() -> Any:
+def _no_status() -> Any:
     raise AssertionError("could not read the daemon's quorum status")
 
 
-def votequorum_membership(whole: Cluster) -> list[Frame]:
+def votequorum_membership(nodes: Cluster) -> list[Frame]:
     """Isolate node 1 from a three-node cluster, reconnect it, and record the events that it receives."""
     opening = ("opening", "The client connects.", _VQ + "votequorum_initialize")
-    with taped(whole[1], "votequorum", CVotequorum, opening) as (c, tape):
+    with taped(nodes[1], "votequorum", CVotequorum, opening) as (c, tape):
         start, tracking = _VQ + "votequorum_trackstart", _VQ + "change tracking"
         tape.step("three nodes", "The client starts tracking.", start, lambda: c.trackstart(7, 2), events=2)
         context = "Node 1 has lost its connection to the other two nodes."
-        tape.step("one node left", context, tracking, _alone(whole), events=2)
+        tape.step("one node left", context, tracking, _isolate_node_1(nodes), events=2)
         context = "Node 1 has rejoined the cluster."
-        tape.step("three nodes again", context, tracking, _healed(whole), events=2)
-        _without_3(whole)()
+        tape.step("three nodes again", context, tracking, _heal(nodes), events=2)
+        _isolate_node_3(nodes)()
         tape.skip()
         context = "The client queries node 3, which is unreachable."
         tape.step("a dead node", context, _VQ + "votequorum_getinfo", lambda: c.getinfo(3))
-        _healed(whole)()
+        _heal(nodes)()
         frames: list[Frame] = tape.frames
     return frames
 
 
-def _changed(whole: Cluster, move: Callable[[], None]) -> Callable[[], None]:
+def _network_change(nodes: Cluster, change: Callable[[], None]) -> Callable[[], None]:
     """Return a function that changes the network and waits until all nodes have noticed."""
 
     def act() -> None:
-        move()
-        whole.wait_agreed()
+        change()
+        nodes.wait_agreed()
 
     return act
 
 
-def _alone(whole: Cluster) -> Callable[[], None]:
-    return _changed(whole, lambda: whole.partition((1,), (2, 3)))
+def _isolate_node_1(nodes: Cluster) -> Callable[[], None]:
+    return _network_change(nodes, lambda: nodes.partition((1,), (2, 3)))
 
 
-def _without_3(whole: Cluster) -> Callable[[], None]:
-    return _changed(whole, lambda: whole.isolate(3))
+def _isolate_node_3(nodes: Cluster) -> Callable[[], None]:
+    return _network_change(nodes, lambda: nodes.isolate(3))
 
 
-def _healed(whole: Cluster) -> Callable[[], None]:
-    return _changed(whole, whole.heal)
+def _heal(nodes: Cluster) -> Callable[[], None]:
+    return _network_change(nodes, nodes.heal)
 
 
 def refusal(daemon: Daemon) -> list[Frame]:
@@ -239,24 +239,24 @@ class QbClient:
 _Q: Final = "libquorum's "
 
 
-def quorum(whole: Cluster) -> list[Frame]:
+def quorum(nodes: Cluster) -> list[Frame]:
     """Record both of libquorum's notification models while a three-node cluster splits and heals.
 
     The client runs on node 1.
     """
     return [
-        *_quorum_model(whole, 0, "quorum_initialize"),
-        *_quorum_model(whole, 1, "quorum_model_initialize"),
+        *_quorum_model(nodes, 0, "quorum_initialize"),
+        *_quorum_model(nodes, 1, "quorum_model_initialize"),
     ]
 
 
-def _quorum_model(whole: Cluster, model: int, call: str) -> list[Frame]:
+def _quorum_model(nodes: Cluster, model: int, call: str) -> list[Frame]:
     name = f"model {model}"
     # On a membership change, model 0 sends one notification. Model 1 also sends a node list.
     events = model + 1
     start, tracking, getquorate = _Q + "quorum_trackstart", _Q + "change tracking", _Q + "quorum_getquorate"
     opening = (name, f"A {name} client queries the quorum type as soon as it connects.", _Q + call)
-    with taped(whole[1], "quorum", lambda: CQuorum(model), opening) as (c, tape):
+    with taped(nodes[1], "quorum", lambda: CQuorum(model), opening) as (c, tape):
         tape.step(name, "The client asks whether the node is quorate.", getquorate, c.getquorate)
         context = "The response is `CS_OK` (1) even though the client was not tracking."
         tape.step(f"{name}, too early", context, _Q + "quorum_trackstop", c.trackstop)
@@ -268,14 +268,14 @@ def _quorum_model(whole: Cluster, model: int, call: str) -> list[Frame]:
         )
         tape.step(f"{name}, again", context, start, lambda: c.trackstart(2), events=events)
         context = "Node 3 has become unreachable, so only nodes 1 and 2 remain."
-        tape.step(f"{name}, two nodes left", context, tracking, _without_3(whole), events=events)
+        tape.step(f"{name}, two nodes left", context, tracking, _isolate_node_3(nodes), events=events)
         context = "Node 3 has rejoined the cluster."
-        tape.step(f"{name}, three again", context, tracking, _healed(whole), events=events)
+        tape.step(f"{name}, three again", context, tracking, _heal(nodes), events=events)
         context = "Node 1 has lost its connection to the other two nodes."
-        tape.step(f"{name}, one node left", context, tracking, _alone(whole), events=events)
+        tape.step(f"{name}, one node left", context, tracking, _isolate_node_1(nodes), events=events)
         context = "The node is isolated, so it reports that it is not quorate."
         tape.step(f"{name}, no quorum", context, getquorate, c.getquorate)
-        _healed(whole)()
+        _heal(nodes)()
         tape.skip()
         tape.step(name, "The client stops tracking.", _Q + "quorum_trackstop", c.trackstop)
         frames: list[Frame] = tape.frames
@@ -323,14 +323,14 @@ def _iterate(c: CMap, tape: Tape) -> None:
     def init() -> int:
         return c.call("iter_init", b"quorum.provider", ctypes.byref(iterator))
 
-    def following() -> int:
+    def get_next() -> int:
         return c.call("iter_next", iterator, name, ctypes.byref(length), ctypes.byref(kind))
 
     context = "The client starts an iteration with a prefix that matches one key."
     tape.step("a prefix", context, _CMAP + "cmap_iter_init", init)
-    tape.step("the key", "The client fetches the first key.", _CMAP + "cmap_iter_next", following)
+    tape.step("the key", "The client fetches the first key.", _CMAP + "cmap_iter_next", get_next)
     context = "There are no more keys, so the request fails with `CS_ERR_NO_SECTIONS` (27)."
-    tape.step("the end", context, _CMAP + "cmap_iter_next", following)
+    tape.step("the end", context, _CMAP + "cmap_iter_next", get_next)
     finalize = lambda: c.call("iter_finalize", iterator)  # noqa: E731
     tape.step("the iteration", "The client releases the iterator.", _CMAP + "cmap_iter_finalize", finalize)
 
@@ -552,12 +552,12 @@ def _groups(c: CCpg, tape: Tape) -> None:
     )
     tape.step("all members", context, _CPG + "cpg_iteration_initialize", begin)
     call = _CPG + "cpg_iteration_next"
-    following = lambda: c.iteration("next", handle, found)  # noqa: E731
+    get_next = lambda: c.iteration("next", handle, found)  # noqa: E731
     tape.step(
-        "a member", "The client fetches the first entry, which describes its own process.", call, following
+        "a member", "The client fetches the first entry, which describes its own process.", call, get_next
     )
     context = "There are no more members, so the request fails with `CS_ERR_NO_SECTIONS` (27)."
-    tape.step("the end", context, call, following)
+    tape.step("the end", context, call, get_next)
     call = _CPG + "cpg_iteration_finalize"
     tape.step(
         "the iteration", "The client releases the iterator.", call, lambda: c.iteration("finalize", handle)

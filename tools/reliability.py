@@ -39,7 +39,7 @@ def corosync(transport: Transport) -> Iterator[Daemon]:
         yield daemon
 
 
-def spread(seconds: Sequence[float]) -> str:
+def summarize(seconds: Sequence[float]) -> str:
     """Format the median and the maximum in milliseconds."""
     return f"median {statistics.median(seconds) * 1e3:.2f} ms, maximum {max(seconds) * 1e3:.2f} ms"
 
@@ -47,19 +47,21 @@ def spread(seconds: Sequence[float]) -> str:
 async def until_library(times: int = 10) -> None:
     """Measure how long pending calls take to fail after another thread sees the sockets close."""
     for transport in TRANSPORTS:
-        taken: list[float] = []
+        durations: list[float] = []
         for _ in range(times):
             with corosync(transport) as daemon:
                 async with await Votequorum.initialize() as handle:
                     daemon.signal(signal.SIGSTOP)
                     async with trio.open_nursery() as nursery:
                         for call in [handle.getinfo] * 50 + [handle.next_event] * 3:
-                            nursery.start_soon(_record_end, call, taken)
+                            nursery.start_soon(_record_failure_time, call, durations)
                         await trio.testing.wait_all_tasks_blocked()
                         closed = _Observer(daemon)
                         daemon.signal(signal.SIGKILL)
-                    taken[-53:] = [end - closed.get() for end in taken[-53:]]
-        print(f"socket closed to Library, {transport}, {len(taken)} waiting calls: {spread(taken)}")
+                    durations[-53:] = [end - closed.get() for end in durations[-53:]]
+        print(
+            f"socket closed to Library, {transport}, {len(durations)} waiting calls: {summarize(durations)}"
+        )
 
 
 class _Observer(threading.Thread):
@@ -81,10 +83,10 @@ class _Observer(threading.Thread):
         return self._closed
 
 
-async def _record_end(call: Callable[[], Awaitable[Any]], ends: list[float]) -> None:
+async def _record_failure_time(call: Callable[[], Awaitable[Any]], times: list[float]) -> None:
     with contextlib.suppress(Library):
         await call()
-    ends.append(time.perf_counter())
+    times.append(time.perf_counter())
 
 
 async def watcher(times: int = 10) -> None:
@@ -108,8 +110,8 @@ async def watcher(times: int = 10) -> None:
                     if isinstance(view.changes[-1], Connected):
                         break
                 found.append(time.perf_counter() - start)
-    print(f"watch_quorum, SIGKILL to unknown, {times} times: {spread(lost)}")
-    print(f"watch_quorum, daemon ready to first view, {times} times: {spread(found)}")
+    print(f"watch_quorum, SIGKILL to unknown, {times} times: {summarize(lost)}")
+    print(f"watch_quorum, daemon ready to first view, {times} times: {summarize(found)}")
 
 
 FIGURES = (until_library, watcher)

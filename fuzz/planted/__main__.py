@@ -28,7 +28,7 @@ from . import DIRECTORY, NO_BUG, ROLES, Program, passes, seeded
 
 TRANSPORTS: Final = ("shm", "socket")
 
-MIN_SHARE_FOUND: Final = 0.8
+MIN_DETECTION_RATE: Final = 0.8
 
 
 class _Stop(BaseException):
@@ -52,7 +52,7 @@ class Run:
     report: str = ""
     first_failure: object = None
     """The first case that failed."""
-    is_false_alarm: bool = False
+    is_false_positive: bool = False
     """Whether the correct program fails that case."""
 
     def __post_init__(self) -> None:
@@ -63,7 +63,7 @@ class Run:
 
     @property
     def in_time(self) -> bool:
-        return self.found and not self.is_false_alarm and not self._is_overdue()
+        return self.found and not self.is_false_positive and not self._is_overdue()
 
     def _is_overdue(self) -> bool:
         if self.limits_cpu_time:
@@ -150,7 +150,7 @@ def describe(run: Run) -> str:
     text = f"{outcome} after {run.cases} cases, {run.seconds:.1f} s, {run.cpu_seconds:.1f} s of CPU time"
     if run.found and run.shrink:
         text += f"; reported after {run.total_seconds:.1f} s"
-    if run.is_false_alarm:
+    if run.is_false_positive:
         text += "; the correct program fails this case"
     return text
 
@@ -210,21 +210,21 @@ def main(
                         run = Run(limit, shrink, cpu_time)
                         run_once(program, recipe, seed, run)
                         correct = program.load_recipe(executable, transport, NO_BUG)
-                        run.is_false_alarm = run.found and (
+                        run.is_false_positive = run.found and (
                             bug == NO_BUG or not passes(correct, role, run.first_failure)
                         )
                         results.append(run)
                         click.echo(f"{' '.join(names)}, seed {seed}: {describe(run)}", err=True)
-                        if run.found and (verbose or run.is_false_alarm):
+                        if run.found and (verbose or run.is_false_positive):
                             click.echo(run.report, err=True)
                     click.echo(table_row(names, results))
                     if bug != NO_BUG:
                         buggy += results
-                    if any(run.is_false_alarm for run in results):
+                    if any(run.is_false_positive for run in results):
                         problems.append(f"a correct program failed: {' '.join(names)}")
         found = sum(run.in_time for run in buggy)
         summaries.append(f"{directory.name}: {found} of {len(buggy)} runs found their bug within {limit:g} s")
-        if found < MIN_SHARE_FOUND * len(buggy):
+        if found < MIN_DETECTION_RATE * len(buggy):
             problems.append(f"goal not met: {directory.name}")
     click.echo("\n".join(["", *summaries]))
     problems += [f"file left behind: {path}" for path in leftover_files()]

@@ -70,7 +70,7 @@ class ClientFailed(AssertionError):
     """The client raised an unexpected exception or used too much memory."""
 
 
-class ClientEnd:
+class ClientSession:
     """A fuzzing session that feeds corrupted messages and rings to the client's code."""
 
     def __init__(self, directory: Path) -> None:
@@ -211,11 +211,11 @@ def _overwrite(shared: dict[str, mmap.mmap], corruption: tuple[str, int, int]) -
 
 
 @contextlib.contextmanager
-def _session() -> Iterator[ClientEnd]:
+def _session() -> Iterator[ClientSession]:
     frozen = gc.get_freeze_count()  # The test suite may have frozen objects already.
     gc.freeze()  # Make each collection scan only the objects that a burst created.
     with tempfile.TemporaryDirectory(prefix="fuzz-client-", dir="/dev/shm") as directory:
-        yield ClientEnd(Path(directory))
+        yield ClientSession(Path(directory))
     if not frozen:
         gc.unfreeze()
 

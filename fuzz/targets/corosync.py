@@ -33,7 +33,7 @@ from typing import Final, Literal
 
 from fuzz.edges import Edges, edges_of_daemons
 from fuzz.findings import resembled
-from fuzz.known import Known, signature, without_damage
+from fuzz.known import Known, signature, without_violations
 from fuzz.target import Target
 from harness import leftovers
 from harness.config import Config, Device
@@ -126,7 +126,7 @@ class Corosync:
         """
         if len(self.journal) >= CASES_PER_DAEMON or not self.daemon.alive:
             self.restart()
-        failure = self.try_out(case)
+        failure = self.run_steps(case)
         if failure is None:
             return
         sequences = self.journal
@@ -139,12 +139,12 @@ class Corosync:
                 self._histories[case] = history
             self.restart()
             if repeated is None:
-                self._save_unrepeated(failure, history)
+                self._save_unreproduced(failure, history)
                 return
             failure = repeated
         raise failure
 
-    def try_out(self, steps: tuple[Step, ...]) -> CorosyncFailed | None:
+    def run_steps(self, steps: tuple[Step, ...]) -> CorosyncFailed | None:
         """Perform the steps, and return the failure, or None if the daemon still works.
 
         We probe the daemon twice: before and after we close the attacker's connections.
@@ -192,7 +192,7 @@ class Corosync:
         limit_memory(self.daemon.pid)
         self.journal = []
 
-    def _save_unrepeated(self, failure: CorosyncFailed, history: tuple[Step, ...]) -> None:
+    def _save_unreproduced(self, failure: CorosyncFailed, history: tuple[Step, ...]) -> None:
         if self._directory is None:
             return
         self._directory.mkdir(parents=True, exist_ok=True)
@@ -254,7 +254,7 @@ class Corosync:
             if run_length > 1 or steps == before:
                 run_length //= 2
         for index, step in enumerate(steps):
-            simpler = (*steps[:index], without_damage(step), *steps[index + 1 :])
+            simpler = (*steps[:index], without_violations(step), *steps[index + 1 :])
             if simpler != steps and self._try_on_fresh_daemon(simpler, until, TRIALS):
                 steps = simpler
         return steps
@@ -268,7 +268,7 @@ class Corosync:
                 break
             if self.journal or not self.daemon.alive:
                 self.restart()
-            if failure := self.try_out(steps):
+            if failure := self.run_steps(steps):
                 return failure
         return None
 
@@ -280,7 +280,7 @@ class Corosync:
             assert strace.stderr
             strace.stderr.readline()  # Wait for strace's "attached" message.
             try:
-                failure = self.try_out(steps)
+                failure = self.run_steps(steps)
             finally:
                 strace.send_signal(signal.SIGINT)
         signals = [line for line in trace.read_text().splitlines() if "SIG" in line]
@@ -305,13 +305,13 @@ def failure_of(daemon: Daemon) -> CorosyncFailed | None:
     try:
         is_served(timeout=PROBE_TIMEOUT)
     except Timeout as error:
-        return _verdict(daemon, Hung, error)
+        return _classify_failure(daemon, Hung, error)
     except (CsError, OSError) as error:
-        return _verdict(daemon, Refused, error)
+        return _classify_failure(daemon, Refused, error)
     return None
 
 
-def _verdict(daemon: Daemon, otherwise: type[CorosyncFailed], error: Exception) -> CorosyncFailed:
+def _classify_failure(daemon: Daemon, otherwise: type[CorosyncFailed], error: Exception) -> CorosyncFailed:
     # A crashing daemon takes a while to exit. If the probe timed out, we have already waited that long, so a
     # brief check is enough.
     until = time.monotonic() + (0.2 if otherwise is Hung else EXIT_TIMEOUT)

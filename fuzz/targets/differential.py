@@ -171,8 +171,10 @@ class Differential:
             self.daemon.restart()
 
 
-def machine(session: Differential, ended: Callable[[tuple[Any, ...]], None]) -> type[RuleBasedStateMachine]:
-    """Return a state machine class for a session. `ended` is called with each completed sequence."""
+def machine(
+    session: Differential, on_complete: Callable[[tuple[Any, ...]], None]
+) -> type[RuleBasedStateMachine]:
+    """Return a state machine class for a session. `on_complete` is called with each completed sequence."""
 
     class Machine(RuleBasedStateMachine):
         def __init__(self) -> None:
@@ -191,7 +193,7 @@ def machine(session: Differential, ended: Callable[[tuple[Any, ...]], None]) -> 
             session.step((service, number))
 
         def teardown(self) -> None:
-            ended(tuple(self.steps))
+            on_complete(tuple(self.steps))
             session.finish()
 
     return Machine

@@ -155,16 +155,17 @@ class TwoClients:
         limit_memory(self._nodes[ATTACKED].pid)
 
     def _run_concurrently(self, case: Together) -> None:
-        over = threading.Event()
+        fault_done = threading.Event()
         clients = [
-            threading.Thread(target=self._attack, args=[steps, over]) for steps in (case.first, case.second)
+            threading.Thread(target=self._attack, args=[steps, fault_done])
+            for steps in (case.first, case.second)
         ]
         for client in clients:
             client.start()
         try:
             FAULTS[case.meanwhile](self._nodes)
         finally:
-            over.set()
+            fault_done.set()
             for client in clients:
                 client.join()
 
@@ -216,12 +217,12 @@ class TwoClients:
             return True
         return False
 
-    def _attack(self, steps: Sequence[Step], over: threading.Event) -> None:
+    def _attack(self, steps: Sequence[Step], fault_done: threading.Event) -> None:
         attacker = Attacker()
         with self._nodes[ATTACKED].namespace():
             try:
                 attacker.perform(steps)
-                while not over.wait(REPEAT_DELAY):
+                while not fault_done.wait(REPEAT_DELAY):
                     # Close the old connections first. Otherwise, a request for another service could be sent
                     # on a leftover cfg connection, where its id might mean "shut down".
                     attacker.close()

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from bench.__main__ import alternate
-from bench.table import ROWS, table, write_into_page
+from bench.table import ROWS, table, update_page
 from harness.host import ROOT
 
 
@@ -35,7 +35,7 @@ def test_benchmarks_run_in_alternating_order() -> None:
 def test_text_around_the_table_is_preserved(tmp_path: Path) -> None:
     page = tmp_path / "page.md"
     page.write_text("before\n<!-- bench -->\nold\n<!-- /bench -->\nafter\n")
-    write_into_page("new\n", page)
+    update_page("new\n", page)
     assert page.read_text() == "before\n<!-- bench -->\nnew\n<!-- /bench -->\nafter\n"
 
 

@@ -62,11 +62,11 @@ def test_guided_fuzzing_starts_with_corpus(tmp_path: Path) -> None:
     (tmp_path / "one").write_bytes(b"first")
     tried: list[bytes] = []
 
-    def try_out(choices: bytes) -> None:
+    def fuzz_one_input(choices: bytes) -> None:
         tried.append(choices)
 
     with lock() as session:
-        Guide(session.edges, tmp_path, seed=1).step(try_out)
+        Guide(session.edges, tmp_path, seed=1).step(fuzz_one_input)
     assert tried == [b"first"]
 
 

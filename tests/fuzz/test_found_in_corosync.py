@@ -72,7 +72,7 @@ def test_reproducer_has_documented_outcome(
     for attempt in range(ATTEMPTS.get(name, 1)):
         if attempt:
             session.restart()
-        if failure := session.try_out(finding.STEPS):
+        if failure := session.run_steps(finding.STEPS):
             break
     if failure is None and name == "answer_to_another_client":
         pytest.xfail("the reproducer must win a race against the daemon, and lost it in every attempt")

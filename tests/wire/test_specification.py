@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 
 from protocol_specs import generate
-from protocol_specs.generate import DOCUMENTS, Drift, path, without_meaning, written
+from protocol_specs.generate import DOCUMENTS, MarkerError, path, regenerate, undescribed_fields
 
 
 @pytest.mark.parametrize("name", DOCUMENTS)
 def test_document_is_up_to_date(name: str) -> None:
     text = path(name).read_text()
-    assert written(text) == text, "run python -m protocol_specs.generate"
+    assert regenerate(text) == text, "run python -m protocol_specs.generate"
 
 
 def test_all_messages_documented() -> None:
@@ -47,9 +47,9 @@ def test_stale_table_is_regenerated(tmp_path: Path, monkeypatch: pytest.MonkeyPa
 
 def test_undescribed_field_is_reported() -> None:
     block = "<!-- layout: quorum / getquorate response -->\n{}<!-- /layout -->"
-    assert "if so" in written(block.format("| | | `quorate` | if so |\n"))
-    assert without_meaning(written(block.format("| | | `quorate` | if so |\n"))) == []
-    [complaint] = without_meaning(written(block.format("")))
+    assert "if so" in regenerate(block.format("| | | `quorate` | if so |\n"))
+    assert undescribed_fields(regenerate(block.format("| | | `quorate` | if so |\n"))) == []
+    [complaint] = undescribed_fields(regenerate(block.format("")))
     assert "quorum / getquorate response: the field `quorate` has no description" in complaint
 
 
@@ -69,5 +69,5 @@ def test_generator_exits_on_undescribed_field(tmp_path: Path, monkeypatch: pytes
 @pytest.mark.parametrize("text", ["layout: quorum / nothing", "layout: quorum", "nonsense: x"])
 def test_generator_rejects_invalid_directive(text: str) -> None:
     kind = text.split(":")[0]
-    with pytest.raises(Drift):
-        written(f"<!-- {text} -->\n<!-- /{kind} -->")
+    with pytest.raises(MarkerError):
+        regenerate(f"<!-- {text} -->\n<!-- /{kind} -->")

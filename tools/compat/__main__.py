@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from . import clone, results, site_packages
-from .cells import CELLS, Cell, Mode, named
+from .cells import CELLS, Cell, Mode, select_cells
 from .chroot import ROOT, Chroot, SetupError, export
 from .machine import Machine, last_report
 from .results import Outcome, Versions
@@ -45,7 +45,7 @@ class Environment:
 
     checkout: Path
     """A copy of the checkout, so that you can keep editing the original while the tests run."""
-    seen_as: Path
+    mounted_at: Path
     """The path at which the tests see the copy."""
     python: str
     variables: dict[str, str]
@@ -79,7 +79,9 @@ class Matrix:
         outcome = replace(outcome, seconds=seconds, commit=commit)
         if not self._pytest_args:  # Extra arguments may have deselected some tests.
             results.store(self.directory, outcome)
-        summary = "passed" if outcome.good else outcome.problem or f"{len(outcome.unexplained)} tests failed"
+        summary = (
+            "passed" if outcome.succeeded else outcome.problem or f"{len(outcome.unexplained)} tests failed"
+        )
         print(f"{cell.name}: {summary}, after {seconds / 60:.1f} minutes; log: {log}", flush=True)
         for test in outcome.failures:
             print(f"{cell.name}: failed: {test}", flush=True)
@@ -92,10 +94,10 @@ class Matrix:
             return self._from_prefix(cell, log)
         chroot = Chroot(cell, self.directory)
         print(f"{cell.name}: preparing {chroot.path}", flush=True)
-        chroot.make(log)
+        chroot.create(log)
         if cell.mode is Mode.DAEMON_ONLY:
-            return self._against(cell, chroot, log)
-        return self._inside(cell, chroot, log)
+            return self._with_chroot_daemon(cell, chroot, log)
+        return self._in_chroot(cell, chroot, log)
 
     def _in_clone(self, cell: Cell, log: Path) -> Outcome:
         checkout = self._checkout(cell)
@@ -115,24 +117,26 @@ class Matrix:
     def _from_prefix(self, cell: Cell, log: Path) -> Outcome:
         if self._prefix is None:
             return Outcome(cell, problem="this cell requires --corosync PREFIX or COROSYNC=PREFIX")
-        described = subprocess.run(
+        version_output = subprocess.run(
             [str(self._prefix / "sbin/corosync"), "-v"],
             env=os.environ | {"LD_LIBRARY_PATH": str(self._prefix / "lib")},
             capture_output=True,
             text=True,
             check=True,
         ).stdout
-        env = self._here(cell, {"COROSYNC_PREFIX": str(self._prefix)})
-        return self.run_cell(cell, env, log, Versions(_corosync_version(described), "", _python_here()))
+        env = self._host_environment(cell, {"COROSYNC_PREFIX": str(self._prefix)})
+        return self.run_cell(
+            cell, env, log, Versions(_corosync_version(version_output), "", _host_python_version())
+        )
 
-    def _against(self, cell: Cell, chroot: Chroot, log: Path) -> Outcome:
+    def _with_chroot_daemon(self, cell: Cell, chroot: Chroot, log: Path) -> Outcome:
         wrapper = self.directory / f"corosync-of-{cell.name}"
         wrapper.write_text(_WRAPPER.format(root=chroot.path))
         wrapper.chmod(0o755)
-        env = self._here(cell, {"COROSYNC": str(wrapper)})
-        return self.run_cell(cell, env, log, replace(_versions(chroot.run), python=_python_here()))
+        env = self._host_environment(cell, {"COROSYNC": str(wrapper)})
+        return self.run_cell(cell, env, log, replace(_versions(chroot.run), python=_host_python_version()))
 
-    def _here(self, cell: Cell, environment: dict[str, str]) -> Environment:
+    def _host_environment(self, cell: Cell, environment: dict[str, str]) -> Environment:
         """Prepare to run the tests directly on this machine, with the current Python."""
         checkout = self._checkout(cell)
         # Fail if corosync is missing. Otherwise, nearly every test in these cells would be skipped.
@@ -144,16 +148,16 @@ class Matrix:
         export(checkout)
         return checkout
 
-    def _inside(self, cell: Cell, chroot: Chroot, log: Path) -> Outcome:
+    def _in_chroot(self, cell: Cell, chroot: Chroot, log: Path) -> Outcome:
         versions = _versions(chroot.run)
         minor = ".".join(versions.python.split(".")[:2])
         packages = self.directory / f"packages-{minor}-{cell.arch}"
-        left_out = site_packages.install(packages, minor, cell.arch)
-        if left_out:
-            print(f"{cell.name}: skipping packages that have no wheel: {', '.join(left_out)}", flush=True)
+        omitted = site_packages.install(packages, minor, cell.arch)
+        if omitted:
+            print(f"{cell.name}: skipping packages that have no wheel: {', '.join(omitted)}", flush=True)
         chroot.import_from("/packages", minor)
         if cell.emulator and not cell.kernel:
-            chroot.lend("nsenter")
+            chroot.copy_host_program("nsenter")
         checkout = self._checkout(cell)
         binds = {checkout: "/checkout", packages: "/packages"}
         environment = {
@@ -161,36 +165,36 @@ class Matrix:
             "PYTHONPATH": "/checkout",
             "PATH": "/packages/bin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
         }
-        seen_as = Path("/checkout")
+        mounted_at = Path("/checkout")
         if not cell.kernel:
             enter = functools.partial(chroot.command, binds=binds)
             return self.run_cell(
-                cell, Environment(checkout, seen_as, "python3", environment, enter), log, versions
+                cell, Environment(checkout, mounted_at, "python3", environment, enter), log, versions
             )
         machine = Machine(cell, chroot.path, self.directory)
-        machine.make()
+        machine.create()
         boot = functools.partial(
-            machine.command, binds=binds, environment=environment, report=seen_as / REPORT
+            machine.command, binds=binds, environment=environment, report=mounted_at / REPORT
         )
         return self.run_cell(
-            cell, Environment(checkout, seen_as, "python3", {}, boot, console=True), log, versions
+            cell, Environment(checkout, mounted_at, "python3", {}, boot, console=True), log, versions
         )
 
     def run_cell(self, cell: Cell, env: Environment, log: Path, versions: Versions) -> Outcome:
         """Run a cell's tests, then retry the failed tests one at a time."""
         # corosync runs with real-time priority. Under emulation, it leaves little CPU time for other workers.
         workers = 1 if cell.emulator else self._workers
-        together = self._pytest(cell, env, log, workers, cell.paths)
-        if together is None:
+        parallel = self._pytest(cell, env, log, workers, cell.paths)
+        if parallel is None:
             return Outcome(cell, versions, problem="pytest exited without a report; see the cell's log")
         alone = None
-        if together.failed and workers > 1:
-            print(f"{cell.name}: retrying {len(together.failed)} failed tests one at a time", flush=True)
-            alone = self._pytest(cell, env, log, 1, together.failed)
-        passed_alone = [test for test in together.failed if alone and test in alone.passed]
-        failures = [test for test in together.failed if test not in passed_alone]
+        if parallel.failed and workers > 1:
+            print(f"{cell.name}: retrying {len(parallel.failed)} failed tests one at a time", flush=True)
+            alone = self._pytest(cell, env, log, 1, parallel.failed)
+        passed_alone = [test for test in parallel.failed if alone and test in alone.passed]
+        failures = [test for test in parallel.failed if test not in passed_alone]
         return Outcome(
-            cell, versions, len(together.passed), tuple(passed_alone), together.skipped, tuple(failures)
+            cell, versions, len(parallel.passed), tuple(passed_alone), parallel.skipped, tuple(failures)
         )
 
     def _pytest(
@@ -200,16 +204,16 @@ class Matrix:
         report.unlink(missing_ok=True)
         timeout = 900 if cell.emulator else 300
         options = ["-v", "-p", "no:cacheprovider", f"--timeout={timeout}"]
-        options += [f"--junitxml={env.seen_as / report.name}", "--override-ini=junit_family=xunit1"]
+        options += [f"--junitxml={env.mounted_at / report.name}", "--override-ini=junit_family=xunit1"]
         if workers > 1:
             options += [f"--numprocesses={workers}", "--dist=worksteal"]
         argv = [env.python, "-m", "pytest", *options, *self._pytest_args, *tests]
-        self._follow(env.enter(argv), log, env)
+        self._run_with_progress(env.enter(argv), log, env)
         if env.console and (printed := last_report(log.read_bytes())):
             report.write_bytes(printed)
         return results.read(report) if report.exists() else None
 
-    def _follow(self, argv: list[str], log: Path, env: Environment) -> None:
+    def _run_with_progress(self, argv: list[str], log: Path, env: Environment) -> None:
         """Run pytest with its output redirected to the log, and print the progress periodically."""
         shown = b""
         # We use COROSYNC for an installation prefix, but the tests would take it for an executable.
@@ -256,12 +260,12 @@ def _versions(
     return Versions(_corosync_version(lines[0]), lines[1].split("-")[0], lines[2])
 
 
-def _corosync_version(described: str) -> str:
-    found = re.search(r"version '([^']*)'", described)
+def _corosync_version(version_output: str) -> str:
+    found = re.search(r"version '([^']*)'", version_output)
     return found[1] if found else "?"
 
 
-def _python_here() -> str:
+def _host_python_version() -> str:
     return ".".join(map(str, sys.version_info[:3]))
 
 
@@ -281,7 +285,7 @@ def main() -> None:
     )
     arguments = parser.parse_args()
     try:
-        cells = named(arguments.cells)
+        cells = select_cells(arguments.cells)
     except ValueError as error:
         parser.error(str(error))
     if any(arguments.directory.resolve().is_relative_to(path) for path in ("/tmp", "/run")):
@@ -297,7 +301,7 @@ def main() -> None:
         arguments.out.write_text(text)
     else:
         print(text)
-    sys.exit(not all(outcome.good for outcome in outcomes))
+    sys.exit(not all(outcome.succeeded for outcome in outcomes))
 
 
 if __name__ == "__main__":

@@ -33,9 +33,9 @@ class User(enum.Enum):
     """Lacks CAP_SYS_ADMIN and cannot map itself into a user namespace, as in a default container."""
 
 
-EVERYTHING = ("tests",)
+ALL_TESTS = ("tests",)
 
-PROCESSOR = (
+ARCHITECTURE_TESTS = (
     "tests/ring/test_platform.py",
     "tests/against_corosync/test_protocol.py",
     "tests/ring/test_buffer.py",
@@ -50,7 +50,7 @@ PROCESSOR = (
 We skip tests that start a new Python process, because imports take half a minute under emulation.
 """
 
-BOOTED = (
+VM_TESTS = (
     "tests/ring/test_platform.py",
     "tests/ring/test_semaphore.py",
     "tests/ipc/test_connection.py::test_unread_message_counts_return_to_zero",
@@ -64,9 +64,9 @@ BOOTED = (
     "tests/ring/test_buffer.py::test_reader_does_not_modify_data",
     "tests/against_corosync/test_protocol.py",
 )
-"""A smaller version of `PROCESSOR` for full-system emulation, which is about fifty times slower."""
+"""A smaller version of `ARCHITECTURE_TESTS` for full-system emulation, which is about fifty times slower."""
 
-DAEMON = (
+DAEMON_TESTS = (
     "tests/harness",
     "tests/against_corosync/test_calls.py",
     "tests/against_corosync/test_memberships.py",
@@ -80,7 +80,7 @@ DAEMON = (
 )
 """The tests whose results could depend on the corosync version."""
 
-REFUSED = ("tests/ring/test_platform.py",)
+PLATFORM_TESTS = ("tests/ring/test_platform.py",)
 
 
 @dataclass(frozen=True)
@@ -117,15 +117,15 @@ class Cell:
 
 
 CELLS = (
-    Cell("debian-12", "Debian 12", Mode.CLONE, EVERYTHING),
-    Cell("user", "Debian 12", Mode.CLONE, EVERYTHING, user=User.ORDINARY),
-    Cell("confined", "Debian 12", Mode.CLONE, EVERYTHING, user=User.CONFINED_ROOT),
-    Cell("conda-3.12", "Debian 12, conda-forge Python", Mode.CLONE, EVERYTHING, conda_python="3.12"),
+    Cell("debian-12", "Debian 12", Mode.CLONE, ALL_TESTS),
+    Cell("user", "Debian 12", Mode.CLONE, ALL_TESTS, user=User.ORDINARY),
+    Cell("confined", "Debian 12", Mode.CLONE, ALL_TESTS, user=User.CONFINED_ROOT),
+    Cell("conda-3.12", "Debian 12, conda-forge Python", Mode.CLONE, ALL_TESTS, conda_python="3.12"),
     Cell(
         "conda-3.14",
         "Debian 12, conda-forge Python",
         Mode.CLONE,
-        EVERYTHING,
+        ALL_TESTS,
         user=User.ORDINARY,
         conda_python="3.14",
     ),
@@ -133,16 +133,16 @@ CELLS = (
         "debian-11",
         "Debian 11",
         Mode.DAEMON_ONLY,
-        DAEMON,
+        DAEMON_TESTS,
         "bullseye",
         note="Debian 11 ships Python 3.9, which is too old, so we test its corosync with a newer Python.",
     ),
-    Cell("debian-13", "Debian 13", Mode.INSIDE, EVERYTHING, "trixie"),
+    Cell("debian-13", "Debian 13", Mode.INSIDE, ALL_TESTS, "trixie"),
     Cell(
         "debian-sid",
         "Debian sid",
         Mode.INSIDE,
-        EVERYTHING,
+        ALL_TESTS,
         "sid",
         unreleased=True,
     ),
@@ -150,14 +150,14 @@ CELLS = (
         "corosync-main",
         "corosync main",
         Mode.PREFIX,
-        DAEMON,
+        DAEMON_TESTS,
         note="Build and install corosync and libqb, then pass the installation prefix as `COROSYNC=PREFIX`.",
     ),
     Cell(
         "arm64",
         "Debian 12, arm64",
         Mode.INSIDE,
-        PROCESSOR,
+        ARCHITECTURE_TESTS,
         "bookworm",
         "arm64",
         "qemu-aarch64",
@@ -172,7 +172,7 @@ CELLS = (
         "s390x",
         "Debian 12, s390x",
         Mode.INSIDE,
-        BOOTED,
+        VM_TESTS,
         "bookworm",
         "s390x",
         "qemu-s390x",
@@ -183,7 +183,7 @@ CELLS = (
         "i386",
         "Debian 12, i386",
         Mode.REFUSAL,
-        REFUSED,
+        PLATFORM_TESTS,
         "bookworm",
         "i386",
         note="32-bit processes are unsupported. The tests check that the library raises a clear error.",
@@ -191,7 +191,7 @@ CELLS = (
 )
 
 
-def named(names: list[str]) -> list[Cell]:
+def select_cells(names: list[str]) -> list[Cell]:
     """Return the cells with the given names, or all cells if `names` is empty.
 
     Raises `ValueError` if a name is unknown.

@@ -14,7 +14,7 @@ import subprocess
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from .cells import EVERYTHING, Cell
+from .cells import ALL_TESTS, Cell
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -55,7 +55,7 @@ def packages(cell: Cell) -> list[str]:
     if cell.arch == "s390x":
         # The tests need jinja2, but its dependency MarkupSafe has no wheel for this architecture.
         return sorted({*PACKAGES, "python3-jinja2"})
-    if cell.paths != EVERYTHING:
+    if cell.paths != ALL_TESTS:
         return sorted(PACKAGES)
     command = [str(ROOT / "tools/install-test-deps"), "--list"]
     listed = subprocess.run(command, capture_output=True, text=True, check=True).stdout.split()
@@ -82,14 +82,14 @@ class Chroot:
         self.cell = cell
         self.path = directory / f"{cell.name}.root"
 
-    def make(self, log: Path) -> None:
+    def create(self, log: Path) -> None:
         """Create the chroot, unless an earlier run has created it with the same packages.
 
         Raises `SetupError` on failure.
         """
         wanted = ",".join(packages(self.cell))
-        mark = self.path / _COMPLETE
-        if mark.exists() and mark.read_text() == wanted:
+        marker = self.path / _COMPLETE
+        if marker.exists() and marker.read_text() == wanted:
             return
         for program in ("mmdebstrap", "unshare", "pivot_root"):
             if not shutil.which(program):
@@ -111,7 +111,7 @@ class Chroot:
         (self.path / "var/lib/corosync").mkdir(exist_ok=True)
         # This file is normally written by the Debian installer, so no package provides it.
         (self.path / "etc/hosts").write_text("127.0.0.1 localhost\n::1 localhost\n")
-        mark.write_text(wanted)
+        marker.write_text(wanted)
 
     def _register_emulator(self) -> None:
         name = self.cell.emulator
@@ -133,26 +133,25 @@ class Chroot:
         local.mkdir(parents=True, exist_ok=True)
         (local / "compat.pth").write_text(f"{directory}\n")
 
-    def lend(self, program: str) -> None:
+    def copy_host_program(self, program: str) -> None:
         """Copy a host program and its libraries into the chroot, so that it runs without emulation.
 
         We need this for nsenter. qemu-user starts its own threads, and Linux doesn't let a multithreaded
         process join a mount namespace, so an emulated nsenter always fails.
         """
-        there = Path("opt/lent")
-        (self.path / there).mkdir(parents=True, exist_ok=True)
+        destination = Path("opt/lent")
+        (self.path / destination).mkdir(parents=True, exist_ok=True)
         source = shutil.which(program)
         if not source:
             raise SetupError(f"{program} is not installed")
         listed = subprocess.run(["ldd", source], capture_output=True, text=True, check=True).stdout
         libraries = [Path(word) for word in listed.split() if word.startswith("/")]
         for file in (Path(source), *libraries):
-            shutil.copy(file, self.path / there / file.name)
+            shutil.copy(file, self.path / destination / file.name)
         loader = next(file.name for file in libraries if file.name.startswith("ld-"))
         command = self.path / "usr/local/bin" / program
-        command.write_text(
-            f'#!/bin/sh\nexec /{there}/{loader} --library-path /{there} /{there}/{program} "$@"\n'
-        )
+        run_loader = f"/{destination}/{loader} --library-path /{destination}"
+        command.write_text(f'#!/bin/sh\nexec {run_loader} /{destination}/{program} "$@"\n')
         command.chmod(0o755)
 
     def command(self, argv: Sequence[str], binds: dict[Path, str] | None = None) -> list[str]:
@@ -162,7 +161,7 @@ class Chroot:
         """
         script = _ENTER.format(
             root=shlex.quote(str(self.path)),
-            binds=mount_below(self.path, binds or {}),
+            binds=bind_mount_commands(self.path, binds or {}),
             command=shlex.join(argv),
         )
         return ["unshare", "--mount", "--propagation", "private", "sh", "-c", script]
@@ -174,12 +173,12 @@ class Chroot:
         return subprocess.run(self.command(argv, binds), capture_output=True, text=True, check=False)
 
 
-def mount_below(root: Path, binds: Mapping[Path, str]) -> str:
+def bind_mount_commands(root: Path, binds: Mapping[Path, str]) -> str:
     """Return shell commands that bind-mount host directories under `root`."""
     lines = []
-    for source, place in binds.items():
-        there = shlex.quote(str(root / place.lstrip("/")))
-        lines += [f"mkdir -p {there}", f"mount --rbind {shlex.quote(str(source))} {there}"]
+    for source, mount_point in binds.items():
+        destination = shlex.quote(str(root / mount_point.lstrip("/")))
+        lines += [f"mkdir -p {destination}", f"mount --rbind {shlex.quote(str(source))} {destination}"]
     return "\n".join(lines)
 
 

@@ -1,4 +1,4 @@
-"""Sets up a fresh copy of the checkout on this machine, using the `make` commands from the README."""
+"""Sets up a fresh copy of the checkout on this machine, using the `create` commands from the README."""
 
 from __future__ import annotations
 

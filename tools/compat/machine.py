@@ -19,7 +19,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from .cells import Cell
-from .chroot import SetupError, mirror, mount_below
+from .chroot import SetupError, bind_mount_commands, mirror
 
 _KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
 _APT = """
@@ -75,7 +75,7 @@ class Machine:
         self._kernel = directory / f"{cell.name}.kernel"
         self._initramfs = directory / f"{cell.name}.initramfs"
 
-    def make(self) -> None:
+    def create(self) -> None:
         """Download and unpack Debian's latest kernel, unless it is cached.
 
         Raises:
@@ -115,7 +115,7 @@ class Machine:
         init.write_text(init_script(argv, environment, report))
         init.chmod(0o755)
         script = _INITRAMFS.format(
-            binds=mount_below(self._root, binds),
+            binds=bind_mount_commands(self._root, binds),
             root=shlex.quote(str(self._root)),
             initramfs=shlex.quote(str(self._initramfs)),
         )

@@ -109,7 +109,7 @@ class Builder:
         cell = Cell(name, "Debian 13", Mode.PACKAGE, (), SUITE, packages=tuple(packages))
         chroot = Chroot(cell, self._directory)
         print(f"preparing {chroot.path}", flush=True)
-        chroot.make(self._log)
+        chroot.create(self._log)
         return chroot
 
     def _run(self, chroot: Chroot, script: str, problem: str) -> str:

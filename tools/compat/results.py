@@ -14,7 +14,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
-from .cells import CELLS, EVERYTHING, Cell
+from .cells import ALL_TESTS, CELLS, Cell
 
 
 @dataclass(frozen=True)
@@ -46,7 +46,7 @@ class Outcome:
     """The commit that was tested."""
 
     @property
-    def good(self) -> bool:
+    def succeeded(self) -> bool:
         """Whether at least one test passed and every failure has a known explanation."""
         return not self.problem and not self.unexplained and self.passed > 0
 
@@ -147,7 +147,7 @@ def _row(outcome: Outcome) -> str:
 
 
 def _result(outcome: Outcome) -> str:
-    subject = "the test suite" if outcome.cell.paths == EVERYTHING else "a subset"
+    subject = "the test suite" if outcome.cell.paths == ALL_TESTS else "a subset"
     if outcome.failures:
         return f"{subject} has failures; see below"
     if outcome.alone:

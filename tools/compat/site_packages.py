@@ -41,8 +41,14 @@ def read_requirements(pyproject: Path) -> list[str]:
     """Return the requirements of the package and its tests, except references to the package itself."""
     project = tomllib.loads(pyproject.read_text())["project"]
     extras = project["optional-dependencies"]
-    every = [*project["dependencies"], *(need for extra in _EXTRAS for need in extras.get(extra, ()))]
-    return [*(need for need in every if name_of(need) != project["name"]), *_TOOLS]
+    requirements = [
+        *project["dependencies"],
+        *(requirement for extra in _EXTRAS for requirement in extras.get(extra, ())),
+    ]
+    return [
+        *(requirement for requirement in requirements if name_of(requirement) != project["name"]),
+        *_TOOLS,
+    ]
 
 
 def name_of(requirement: str) -> str:
@@ -61,19 +67,23 @@ def install(directory: Path, python: str, arch: str) -> list[str]:
     if directory.exists():
         shutil.rmtree(directory)
     requirements = read_requirements(ROOT / "pyproject.toml")
-    left_out: list[str] = []
+    omitted: list[str] = []
     target = _target(directory, python, arch)
     if _pip(target, requirements):
-        left_out = [name_of(need) for need in requirements if _pip([*target, "--dry-run"], [need])]
+        omitted = [
+            name_of(requirement)
+            for requirement in requirements
+            if _pip([*target, "--dry-run"], [requirement])
+        ]
         shutil.rmtree(directory, ignore_errors=True)
-        kept = [need for need in requirements if name_of(need) not in left_out]
+        kept = [requirement for requirement in requirements if name_of(requirement) not in omitted]
         if problem := _pip(target, kept):
             raise SetupError(f"pip cannot install for Python {python}: {problem}")
     # We only install our own package for its entry points. The tests import the code from the checkout.
     if problem := _run([f"--target={directory}", "--no-deps", str(ROOT)]):
         raise SetupError(f"pip cannot build the package: {problem}")
     write_commands(ROOT / "pyproject.toml", directory / "bin")
-    return left_out
+    return omitted
 
 
 def write_commands(pyproject: Path, directory: Path) -> None:

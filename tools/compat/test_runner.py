@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tools.compat.__main__ import Environment, Matrix
-from tools.compat.cells import CELLS, Cell, Mode, named
+from tools.compat.cells import CELLS, Cell, Mode, select_cells
 from tools.compat.chroot import ROOT, Chroot
 from tools.compat.machine import init_script, last_report
 from tools.compat.results import Outcome, Report, Versions, read, store, stored, table
@@ -49,10 +49,10 @@ def test_tests_listed_in_matrix_exist() -> None:
 
 
 def test_environments_are_selected_by_name() -> None:
-    assert named([]) == list(CELLS)
-    assert [cell.name for cell in named(["i386"])] == ["i386"]
+    assert select_cells([]) == list(CELLS)
+    assert [cell.name for cell in select_cells(["i386"])] == ["i386"]
     with pytest.raises(ValueError, match="no such cell: vax; choose from debian-12"):
-        named(["vax"])
+        select_cells(["vax"])
 
 
 def test_requirements_are_read_from_pyproject() -> None:
@@ -105,7 +105,7 @@ def test_table_shows_each_kind_of_result() -> None:
     assert text.count("| the test suite has failures; see below |") == 2
     assert "| Debian 11 | root |  |  | untested |" in text
     assert "mmdebstrap is not installed" in text
-    assert [outcome.good for outcome in outcomes] == [True, False, True, True, False]
+    assert [outcome.succeeded for outcome in outcomes] == [True, False, True, True, False]
 
 
 PYTEST = """#!/bin/sh
@@ -176,7 +176,7 @@ def test_results_are_stored_per_environment(tmp_path: Path) -> None:
 
 
 def test_skipping_all_tests_is_a_failure() -> None:
-    assert not Outcome(CELL, skipped=3).good
+    assert not Outcome(CELL, skipped=3).succeeded
 
 
 def test_report_is_read_from_vm_console(tmp_path: Path) -> None:

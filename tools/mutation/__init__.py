@@ -4,7 +4,7 @@
 
 The tool parses a module, generates all of its mutants, and draws a seeded sample. For each mutant, it runs
 the module's tests on a copy of the source tree. A mutant is killed if a test fails. A surviving mutant needs
-either a new test or an entry in `judged.toml` that explains why the change is harmless.
+either a new test or an entry in `allowlist.toml` that explains why the change is harmless.
 
 mutmut 3.8 and cosmic-ray 8.7 were not suitable. Neither can delete a statement, although a missing call is
 the most important mutation here, and neither can draw a seeded sample. mutmut also forks pytest for each

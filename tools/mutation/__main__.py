@@ -14,7 +14,7 @@ from rich.progress import Progress
 from .operators import Mutant, mutants
 from .plan import PLAN
 from .report import GOAL, Result, score, text
-from .running import PACKAGE, ROOT, Copy, Outcome
+from .running import PACKAGE, ROOT, Outcome, SourceCopy
 
 
 @click.command()
@@ -27,7 +27,7 @@ def main(modules: tuple[str, ...], sample: int, seed: int, match: str, file: Pat
     """Make small changes to MODULES, and check that the tests detect them."""
     results: list[Result] = []
     with tempfile.TemporaryDirectory() as directory, Progress(console=Console(stderr=True)) as progress:
-        copy = Copy(Path(directory))
+        copy = SourceCopy(Path(directory))
         for module in modules or PLAN:
             tests = PLAN[module]
             timeout = 3 * copy.baseline(tests) + 10

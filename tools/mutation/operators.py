@@ -117,11 +117,17 @@ def _is_excluded(node: ast.AST) -> bool:
 
 
 def _changes(node: ast.AST) -> Iterator[Change]:
-    for rule in (_of_comparison, _of_arithmetic, _of_logic, _of_constant, _of_statement):
+    for rule in (
+        _comparison_changes,
+        _arithmetic_changes,
+        _logic_changes,
+        _constant_changes,
+        _statement_changes,
+    ):
         yield from rule(node)
 
 
-def _of_comparison(node: ast.AST) -> Iterator[Change]:
+def _comparison_changes(node: ast.AST) -> Iterator[Change]:
     if isinstance(node, ast.Compare):
         for other in _COMPARISONS.get(type(node.ops[0]), ()):
 
@@ -132,7 +138,7 @@ def _of_comparison(node: ast.AST) -> Iterator[Change]:
             yield swap
 
 
-def _of_arithmetic(node: ast.AST) -> Iterator[Change]:
+def _arithmetic_changes(node: ast.AST) -> Iterator[Change]:
     if not isinstance(node, ast.BinOp | ast.AugAssign) or type(node.op) not in _ARITHMETIC:
         return
     other = _ARITHMETIC[type(node.op)]
@@ -146,7 +152,7 @@ def _of_arithmetic(node: ast.AST) -> Iterator[Change]:
     yield swap
 
 
-def _of_logic(node: ast.AST) -> Iterator[Change]:
+def _logic_changes(node: ast.AST) -> Iterator[Change]:
     if isinstance(node, ast.BoolOp):
         other = ast.Or() if isinstance(node.op, ast.And) else ast.And()
         yield lambda target: ast.BoolOp(other, target.values)  # type: ignore[attr-defined]
@@ -166,7 +172,7 @@ def _negated(target: ast.AST) -> ast.AST:
     return kind(test, target.body, target.orelse)  # type: ignore[attr-defined]
 
 
-def _of_constant(node: ast.AST) -> Iterator[Change]:
+def _constant_changes(node: ast.AST) -> Iterator[Change]:
     if isinstance(node, ast.Constant) and isinstance(node.value, bool):
         other: float = not node.value
     elif isinstance(node, ast.Constant) and isinstance(node.value, int | float):
@@ -176,7 +182,7 @@ def _of_constant(node: ast.AST) -> Iterator[Change]:
     yield lambda _: ast.Constant(other)
 
 
-def _of_statement(node: ast.AST) -> Iterator[Change]:
+def _statement_changes(node: ast.AST) -> Iterator[Change]:
     if isinstance(node, ast.Expr | ast.AugAssign | ast.Raise | ast.Delete) or _sets_attribute(node):
         yield lambda _: ast.Pass()
     elif isinstance(node, ast.Return) and node.value is not None and not _is_none(node.value):

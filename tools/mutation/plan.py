@@ -46,13 +46,13 @@ _EXTRA_TESTS: Final[Mapping[str, tuple[str, ...]]] = {
 }
 
 
-def _named_after(module: str) -> list[str]:
+def _matching_tests(module: str) -> list[str]:
     path = Path("tests", module)
     found = (ROOT / path.parent).glob(f"test_{path.stem}*.py")
     return [str(file.relative_to(ROOT)) for file in sorted(found, key=lambda file: file.stat().st_size)]
 
 
 PLAN: Final[Mapping[str, tuple[str, ...]]] = {
-    module: tuple(dict.fromkeys([*_named_after(module), *extra])) for module, extra in _EXTRA_TESTS.items()
+    module: tuple(dict.fromkeys([*_matching_tests(module), *extra])) for module, extra in _EXTRA_TESTS.items()
 }
 """Maps each module's path, relative to votequorum_ipc/, to its tests."""

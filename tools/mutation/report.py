@@ -1,6 +1,6 @@
 """Summarizes the outcomes of a mutation run by module, and lists the surviving mutants.
 
-`judged.toml` lists the survivors that need no test, with the reasons. All other survivors lower the score.
+`allowlist.toml` lists the survivors that need no test, with the reasons. All other survivors lower the score.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ from typing import Final
 from .operators import Mutant
 from .running import Outcome
 
-JUDGED: Final = Path(__file__).parent / "judged.toml"
+ALLOWLIST: Final = Path(__file__).parent / "allowlist.toml"
 
 GOAL: Final = 0.95
-"""The fraction of mutants that the tests must kill, excluding those judged harmless."""
+"""The fraction of mutants that the tests must kill, excluding the harmless ones."""
 
 _COLUMNS: Final = ("killed", "harmless", "survived")
 
@@ -32,22 +32,22 @@ class Result:
     outcome: Outcome
 
 
-def judgments() -> dict[tuple[str, str], str]:
+def allowlist() -> dict[tuple[str, str], str]:
     """Return the reason why each harmless mutant needs no test, keyed by module and mutant name."""
-    entries = tomllib.loads(JUDGED.read_text()).get("survivor", [])
+    entries = tomllib.loads(ALLOWLIST.read_text()).get("survivor", [])
     return {(entry["module"], entry["mutant"]): entry["why"] for entry in entries}
 
 
 def score(results: Iterable[Result]) -> float:
-    """Return the fraction of mutants killed, excluding those judged harmless, or 1 if there are none."""
-    known = judgments()
+    """Return the fraction of mutants killed, excluding the harmless ones, or 1 if there are none."""
+    known = allowlist()
     counted = [each for each in results if (each.module, each.mutant.name) not in known]
     return sum(each.outcome is not Outcome.SURVIVED for each in counted) / len(counted) if counted else 1.0
 
 
 def text(results: list[Result], seed: int) -> str:
     """Format the report as Markdown."""
-    known = judgments()
+    known = allowlist()
     lines = [f"Seed {seed}.", "", f"| module | mutants | {' | '.join(_COLUMNS)} |", "|---|--:|--:|--:|--:|"]
     for module in dict.fromkeys(each.module for each in results):
         count = Counter(_column(each, known) for each in results if each.module == module)

@@ -35,7 +35,7 @@ class Outcome(Enum):
     SURVIVED = "survived"
 
 
-class Copy:
+class SourceCopy:
     """A temporary copy of the source tree."""
 
     def __init__(self, directory: Path) -> None:
@@ -54,11 +54,11 @@ class Copy:
         Raises:
             RuntimeError: If the tests fail.
         """
-        began = time.monotonic()
+        started_at = time.monotonic()
         code = self._pytest(tests, None)
         if code != 0:
             raise RuntimeError(f"pytest {' '.join(tests)} exited with status {code} on the unmodified code")
-        return time.monotonic() - began
+        return time.monotonic() - started_at
 
     def outcome(self, module: str, source: str, tests: Sequence[str], timeout: float) -> Outcome:
         """Run the tests on a mutant, for at most `timeout` seconds."""

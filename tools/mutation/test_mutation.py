@@ -8,7 +8,7 @@ import pytest
 
 from .operators import mutants
 from .plan import PLAN
-from .report import Result, judgments, score, text
+from .report import Result, allowlist, score, text
 from .running import PACKAGE, ROOT, Outcome
 
 SOURCE = '''
@@ -57,11 +57,11 @@ def test_configured_modules_and_tests_exist() -> None:
     assert [path for path in paths if not (ROOT / path).exists()] == []
 
 
-@pytest.mark.parametrize("module", sorted({module for module, _ in judgments()}))
+@pytest.mark.parametrize("module", sorted({module for module, _ in allowlist()}))
 def test_allowlisted_mutants_still_exist(module: str) -> None:
     existing = {mutant.name for mutant in mutants((ROOT / PACKAGE / module).read_text())}
-    judged = {name for judged_module, name in judgments() if judged_module == module}
-    assert judged - existing == set()
+    allowed = {name for listed_module, name in allowlist() if listed_module == module}
+    assert allowed - existing == set()
 
 
 def test_new_surviving_mutant_is_reported() -> None:

@@ -25,7 +25,7 @@ from harness.daemon import Daemon
 from harness.host import ROOT
 from harness.waiting import DeadlineError, eventually
 
-from .history import Log, Run, gap
+from .history import Log, Run, find_mismatch
 from .report import Report
 
 DEVICE_NODE = 1
@@ -57,7 +57,7 @@ class Client:
         self.name = f"node {node.nodeid}, client {number} ({'asyncio' if number % 2 else 'trio'})"
         self._output = directory / f"client-{node.nodeid}-{number}.json"
         self._errors = directory / f"client-{node.nodeid}-{number}.err"
-        self._read = 0
+        self._offset = 0
         self.checks: list[dict[str, Any]] = []
         argv = [sys.executable, "-m", "tools.soak.client"]
         if node.nodeid == DEVICE_NODE:
@@ -76,10 +76,10 @@ class Client:
     def reports(self) -> Iterator[dict[str, Any]]:
         """Yield the reports that the client has written since the last call."""
         with self._output.open("rb") as output:
-            output.seek(self._read)
+            output.seek(self._offset)
             new = output.read()
         complete = new[: new.rfind(b"\n") + 1]
-        self._read += len(complete)
+        self._offset += len(complete)
         for line in complete.splitlines():
             message = json.loads(line)
             if message["kind"] == "check":
@@ -98,9 +98,9 @@ class Client:
     def kill(self) -> None:
         """Kill the client with SIGKILL. Any history that it has not reported yet is lost."""
         self.process.kill()
-        self.end()
+        self.stop()
 
-    def end(self) -> None:
+    def stop(self) -> None:
         """Close the client's stdin, and wait for it to exit."""
         assert self.process.stdin
         self.process.stdin.close()
@@ -123,7 +123,7 @@ class Soak:
         self._pids = {node.nodeid: [node.pid] for node in nodes}
         self._clients: dict[int, Client] = {}
         self._pending: list[tuple[int, dict[str, Any]]] = []
-        self._started = 0
+        self._clients_started = 0
         self._client_was_killed = False
         for node in nodes:
             self._start_client(node)
@@ -145,28 +145,28 @@ class Soak:
         for fault in self._random.choices([*weights], [*weights.values()], k=self._random.randrange(2, 5)):
             fault()
             self._random_sleep(0.1, 2.5)
-            self._take_reports()
+            self._read_reports()
         self._heal()
         self._check()
         self.report.rounds += 1
 
-    def end(self) -> None:
+    def stop(self) -> None:
         """Stop the clients, and check their final reports."""
         for client in self._clients.values():
-            client.end()
-        self._take_reports()
+            client.stop()
+        self._read_reports()
         for client in self._clients.values():
-            self._judge_check(client)
-        self._judge_histories()
+            self._verify_resources(client)
+        self._verify_histories()
         checked = self.report.checked
         dead = checked[FILES_REMAINED] + checked[FILES_REMOVED]
         if dead >= MIN_DEAD_DAEMONS and checked[FILES_REMAINED] > checked[FILES_REMOVED]:
-            self._violated("the clients did not remove the files of most dead daemons")
+            self._add_violation("the clients did not remove the files of most dead daemons")
 
     def _random_sleep(self, minimum: float, maximum: float) -> None:
         time.sleep(self._random.uniform(minimum, maximum))
 
-    def _violated(self, text: str) -> None:
+    def _add_violation(self, text: str) -> None:
         self.report.violations.append(f"round {self.report.rounds + 1}: {text}")
 
     # --- faults ---
@@ -217,14 +217,14 @@ class Soak:
     def _kill_client(self) -> None:
         self._count("clients killed")
         node = self._any_node()
-        self._take_reports()
+        self._read_reports()
         self._clients[node.nodeid].kill()
         self._client_was_killed = True
         self._start_client(node)
 
     def _start_client(self, node: Daemon) -> None:
-        self._started += 1
-        self._clients[node.nodeid] = Client(node, self._directory, self._started)
+        self._clients_started += 1
+        self._clients[node.nodeid] = Client(node, self._directory, self._clients_started)
 
     # --- healing ---
 
@@ -270,7 +270,7 @@ class Soak:
             client.request_check()
 
         def checked() -> bool:
-            self._take_reports()
+            self._read_reports()
             return all(len(client.checks) >= count for client, count in expected.items())
 
         try:
@@ -279,85 +279,87 @@ class Soak:
             late = [client for client in clients if len(client.checks) < expected[client]]
             for client in late:
                 client.process.send_signal(signal.SIGUSR1)  # triggers a traceback on its stderr
-            self._violated(
+            self._add_violation(
                 f"timed out waiting for the resource reports of {[client.name for client in late]}"
             )
         for client in clients:
-            self._judge_check(client)
-        self._judge_histories()
+            self._verify_resources(client)
+        self._verify_histories()
 
-    def _judge_check(self, client: Client) -> None:
+    def _verify_resources(self, client: Client) -> None:
         if errors := client.errors():
-            self._violated(f"{client.name} wrote to stderr: {errors}")
+            self._add_violation(f"{client.name} wrote to stderr: {errors}")
         if not client.checks:
             return
         first, last = client.checks[0], client.checks[-1]
         for resource in ("descriptors", "mappings", "tasks"):
             if last[resource] > first[resource]:
-                self._violated(f"{client.name} holds {last[resource]} {resource}, up from {first[resource]}")
-        if not last["files_gone"]:
-            self._violated(f"{client.name} left files in /dev/shm")
+                self._add_violation(
+                    f"{client.name} holds {last[resource]} {resource}, up from {first[resource]}"
+                )
+        if not last["files_removed"]:
+            self._add_violation(f"{client.name} left files in /dev/shm")
         sizes = [check["kilobytes"] for check in client.checks]
         self.report.memory[client.name] = sizes
         if len(sizes) > 1 and sizes[-1] > sizes[1] + MEMORY_MARGIN:
-            self._violated(f"{client.name} grew from {sizes[1]} KiB to {sizes[-1]} KiB")
+            self._add_violation(f"{client.name} grew from {sizes[1]} KiB to {sizes[-1]} KiB")
         self.report.checked["resource checks"] += 1
 
-    def _take_reports(self) -> None:
+    def _read_reports(self) -> None:
         for nodeid, client in self._clients.items():
             for message in client.reports():
-                self._take(nodeid, client, message)
+                self._handle_report(nodeid, client, message)
 
-    def _take(self, nodeid: int, client: Client, message: dict[str, Any]) -> None:
+    def _handle_report(self, nodeid: int, client: Client, message: dict[str, Any]) -> None:
         match message["kind"]:
             case "violation":
-                self._violated(f"{client.name}: {message['text']}")
-            case "history" | "watched" | "too few":
+                self._add_violation(f"{client.name}: {message['text']}")
+            case "history" | "watched" | "too few votes":
                 self._pending.append((nodeid, message))
             case "check":
                 self.report.counts.update(message["counts"])
                 self.report.slowest = max(self.report.slowest, message["slowest"])
 
-    def _judge_histories(self) -> None:
+    def _verify_histories(self) -> None:
         for log in self._logs.values():
             log.update()
         for nodeid, message in self._pending:
-            judges = {
-                "history": self._judge_tracked,
-                "watched": self._judge_watched,
-                "too few": self._judge_too_few,
+            verifiers = {
+                "history": self._verify_tracked,
+                "watched": self._verify_watched,
+                "too few votes": self._verify_too_few_votes,
             }
-            if reason := judges[message["kind"]](nodeid, message):
-                self._violated(f"node {nodeid}: {reason}")
+            if reason := verifiers[message["kind"]](nodeid, message):
+                self._add_violation(f"node {nodeid}: {reason}")
         self._pending.clear()
 
-    def _judge_tracked(self, nodeid: int, message: dict[str, Any]) -> str | None:
+    def _verify_tracked(self, nodeid: int, message: dict[str, Any]) -> str | None:
         if len(message["events"]) < 2:
             return None  # The connection was lost before the initial state arrived.
         run = self._run(nodeid, message)
         self.report.checked["histories"] += 1
         self.report.checked["events in histories"] += len(message["events"])
-        return _gap_in_history(run, message["events"], message)
+        return _history_mismatch(run, message["events"], message)
 
     def _run(self, nodeid: int, message: dict[str, Any]) -> Run:
         return self._logs[nodeid].runs[self._pids[nodeid].index(message["pid"])]
 
-    def _judge_too_few(self, nodeid: int, message: dict[str, Any]) -> str | None:
+    def _verify_too_few_votes(self, nodeid: int, message: dict[str, Any]) -> str | None:
         if self._run(nodeid, message).synchronizes(message["since"], message["until"]):
             return None
         return f"quorate with too few votes outside a synchronization: {message}"
 
-    def _judge_watched(self, nodeid: int, message: dict[str, Any]) -> str | None:
+    def _verify_watched(self, nodeid: int, message: dict[str, Any]) -> str | None:
         connected, *events = message["events"]
         quorate = connected[2]
-        for turn in [event for event in events if event[0] == "turn"]:
-            if turn[1] == quorate:
+        for change in [event for event in events if event[0] == "quorum changed"]:
+            if change[1] == quorate:
                 return f"two consecutive QuorumChanged events have quorate={quorate}: {message}"
-            quorate = turn[1]
+            quorate = change[1]
         nodelists = [["nodelist", connected[1]], *[event for event in events if event[0] == "nodelist"]]
         reasons = []
         for run in self._logs[nodeid].runs:
-            reason = _gap_in_nodelists(run, nodelists, message)
+            reason = _nodelist_mismatch(run, nodelists, message)
             if reason is None:
                 self.report.checked["watched histories"] += 1
                 return None
@@ -365,16 +367,16 @@ class Soak:
         return f"the watcher's history matches no daemon log: {reasons}"
 
 
-def _gap_in_history(run: Run, events: list[list[Any]], message: dict[str, Any]) -> str | None:
+def _history_mismatch(run: Run, events: list[list[Any]], message: dict[str, Any]) -> str | None:
     quorum = [event for event in events if event[0] == "quorum"]
     nodelists = [event for event in events if event[0] == "nodelist"]
     lost = message["ended"] != "closed"
-    reason = gap(quorum, run.quorum, message["until"], lost=lost) if quorum else None
-    return reason or _gap_in_nodelists(run, nodelists, message)
+    reason = find_mismatch(quorum, run.quorum, message["until"], lost=lost) if quorum else None
+    return reason or _nodelist_mismatch(run, nodelists, message)
 
 
-def _gap_in_nodelists(run: Run, nodelists: list[list[Any]], message: dict[str, Any]) -> str | None:
-    return gap(
+def _nodelist_mismatch(run: Run, nodelists: list[list[Any]], message: dict[str, Any]) -> str | None:
+    return find_mismatch(
         nodelists, run.nodelists, message["until"], lost=message["ended"] != "closed", starts_early=True
     )
 
@@ -390,7 +392,7 @@ def soak(report: Report, directory: Path) -> None:
         totem={"token": TOKEN_TIMEOUT},
     )
     with cluster(config, directory, transports={2: "socket"}) as nodes:
-        report.began = time.monotonic()
+        report.started_at = time.monotonic()
         run = Soak(nodes, directory, report)
         try:
             while report.elapsed < report.minutes * 60:
@@ -398,4 +400,4 @@ def soak(report: Report, directory: Path) -> None:
         except (AssertionError, OSError) as error:
             report.violations.append(f"round {report.rounds + 1} failed with {error!r}")
         finally:
-            run.end()
+            run.stop()

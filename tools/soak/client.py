@@ -4,8 +4,8 @@ A line on stdin makes the process close all connections, report its resource usa
 file, it reports once more and exits. The argument "asyncio" selects asyncio instead of trio, and "device"
 enables the quorum device.
 
-Reports are JSON lines on stdout. Their "kind" is "began", "check", "history", "watched", "too few" or
-"violation".
+Reports are JSON lines on stdout. Their "kind" is "started", "check", "history", "watched", "too few votes"
+or "violation".
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ class Client:
     def __init__(self, *, device: bool) -> None:
         self.counts: Counter[str] = Counter()
         self.slowest = 0.0
-        self._too_few: dict[str, Any] = {}
+        self._too_few_votes: dict[str, Any] = {}
         """Describes the current run of responses that report quorum with too few votes."""
         self._roles: list[Callable[[], Awaitable[None]]] = [
             *[self._call] * 3,
@@ -117,10 +117,10 @@ class Client:
             # During synchronization, the votes are already updated but the quorate flag is not.
             self.counts["responses during synchronization"] += 1
             first = {"pid": votequorum.connection.server_pid, "since": time.time(), "info": str(info)}
-            self._too_few = (self._too_few or first) | {"until": sent}
-        elif self._too_few:
-            report("too few", **self._too_few)
-            self._too_few = {}
+            self._too_few_votes = (self._too_few_votes or first) | {"until": sent}
+        elif self._too_few_votes:
+            report("too few votes", **self._too_few_votes)
+            self._too_few_votes = {}
 
     # --- trackers ---
 
@@ -128,13 +128,13 @@ class Client:
         async with await Quorum.initialize() as quorum:
             history: list[Any] = []
             since = time.time()
-            lost = "closed"
+            end_reason = "closed"
             try:
                 await quorum.trackstart()
                 async for event in quorum.events():
                     history.append(self._history_entry(event))
             except CsError as error:
-                lost = type(error).__name__
+                end_reason = type(error).__name__
                 raise
             finally:
                 until = time.time()
@@ -143,7 +143,7 @@ class Client:
                     while (queued := quorum.next_event_nowait()) is not None:
                         history.append(self._history_entry(queued))
                 pid = quorum.connection.server_pid
-                report("history", pid=pid, since=since, until=until, ended=lost, events=history)
+                report("history", pid=pid, since=since, until=until, ended=end_reason, events=history)
 
     def _history_entry(self, event: object) -> list[Any]:
         self.counts["events"] += 1
@@ -191,7 +191,7 @@ class Client:
                 lists = [sorted(nodes) for nodes in (members, joined, left)]
                 history.append(["nodelist", str(ring_id), *lists])
             case QuorumChanged(quorate):
-                history.append(["turn", quorate])
+                history.append(["quorum changed", quorate])
 
     def _report_watched(self, history: list[Any], ended: str) -> None:
         if history:
@@ -214,7 +214,7 @@ class Client:
                     self.counts["polls"] += 1
 
 
-def living_tasks() -> int:
+def task_count() -> int:
     """Return the number of tasks in the running event loop."""
     if current().name == "asyncio":
         return len(asyncio.all_tasks())
@@ -229,12 +229,12 @@ def resource_usage() -> dict[str, int]:
     return {
         "descriptors": len(list(Path("/proc/self/fd").iterdir())),
         "mappings": Path("/proc/self/maps").read_text().count("/dev/shm/qb-"),
-        "tasks": living_tasks(),
+        "tasks": task_count(),
         "kilobytes": int(rss.split()[1]),
     }
 
 
-async def files_gone() -> bool:
+async def files_removed() -> bool:
     """Wait up to 10 seconds for the daemon to remove this process's files. Return whether it did."""
     for _ in range(200):
         if not list(Path("/dev/shm").glob(f"qb-*-{os.getpid()}-*")):
@@ -248,14 +248,16 @@ async def main(device: bool) -> None:
     client = Client(device=device)
     in_thread = asyncio.to_thread if current().name == "asyncio" else trio.to_thread.run_sync
     command = b"begin"
-    report("began", pid=os.getpid())
+    report("started", pid=os.getpid())
     while command:
         async with task_group() as group:
             group.start(client.run)
             command = await in_thread(os.read, 0, 4096)
             group.cancel()
-        gone = await files_gone()
-        report("check", files_gone=gone, counts=client.counts, slowest=client.slowest, **resource_usage())
+        removed = await files_removed()
+        report(
+            "check", files_removed=removed, counts=client.counts, slowest=client.slowest, **resource_usage()
+        )
         client.counts.clear()
 
 

@@ -140,7 +140,7 @@ def _seconds(text: bytes, milliseconds: bytes) -> float:
     )
 
 
-def gap(
+def find_mismatch(
     history: Sequence[list[Any]],
     logged: Sequence[Logged],
     until: float,
@@ -166,17 +166,17 @@ def gap(
     first, rest = history[0], history[1:]
     reasons = []
     for start in range(len(logged), -1, -1):
-        coming = starts_early and start < len(logged) and logged[start].event[1] == first[1]
-        if start and logged[start - 1].event[1] != first[1] and not coming:
+        is_upcoming = starts_early and start < len(logged) and logged[start].event[1] == first[1]
+        if start and logged[start - 1].event[1] != first[1] and not is_upcoming:
             continue
-        reason = _gap_from(start, rest, logged, until, lost)
+        reason = _mismatch_from(start, rest, logged, until, lost)
         if reason is None:
             return None
         reasons.append(reason)
     return f"{history} does not match the log: {reasons[:3]}"
 
 
-def _gap_from(
+def _mismatch_from(
     start: int, rest: Sequence[list[Any]], logged: Sequence[Logged], until: float, lost: bool
 ) -> str | None:
     index = start

@@ -20,7 +20,7 @@ class Report:
 
     minutes: float
     seed: int
-    began: float = field(default_factory=time.monotonic)
+    started_at: float = field(default_factory=time.monotonic)
     rounds: int = 0
     faults: Counter[str] = field(default_factory=Counter)
     counts: Counter[str] = field(default_factory=Counter)
@@ -33,7 +33,7 @@ class Report:
 
     @property
     def elapsed(self) -> float:
-        return time.monotonic() - self.began
+        return time.monotonic() - self.started_at
 
     def summary(self) -> str:
         """Return a one-line progress summary."""
@@ -84,15 +84,15 @@ def _format_value(value: object) -> str:
 @contextlib.contextmanager
 def display(report: Report) -> Iterator[None]:
     """Show a progress bar during the block. Without a terminal or rich, print one line per minute."""
-    ended = threading.Event()
+    finished = threading.Event()
     thread = threading.Thread(
-        target=_print_progress if _is_plain() else _show_progress_bar, args=(report, ended)
+        target=_print_progress if _is_plain() else _show_progress_bar, args=(report, finished)
     )
     thread.start()
     try:
         yield
     finally:
-        ended.set()
+        finished.set()
         thread.join()
 
 
@@ -100,15 +100,15 @@ def _is_plain() -> bool:
     return not sys.stdout.isatty() or importlib.util.find_spec("rich") is None
 
 
-def _print_progress(report: Report, ended: threading.Event) -> None:
-    while not ended.wait(60):
+def _print_progress(report: Report, finished: threading.Event) -> None:
+    while not finished.wait(60):
         print(f"{report.elapsed / 60:.0f} of {report.minutes:g} minutes: {report.summary()}", flush=True)
 
 
-def _show_progress_bar(report: Report, ended: threading.Event) -> None:
+def _show_progress_bar(report: Report, finished: threading.Event) -> None:
     from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
 
     with Progress(TextColumn("{task.description}"), BarColumn(), TimeElapsedColumn()) as progress:
         task = progress.add_task("soak", total=report.minutes * 60)
-        while not ended.wait(0.5):
+        while not finished.wait(0.5):
             progress.update(task, completed=report.elapsed, description=report.summary())

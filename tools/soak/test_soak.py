@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from .chaos import soak
-from .history import UNKNOWN, Logged, Run, gap
+from .history import UNKNOWN, Logged, Run, find_mismatch
 from .report import Report
 
 
@@ -36,7 +36,7 @@ def events(*numbers: int) -> list[list[object]]:
 
 @pytest.mark.parametrize("numbers", [(0, 1, 2, 3, 4, 5), (2, 3, 4, 5), (2, 4, 5), (5,)])
 def test_client_may_miss_events_before_trackstart(numbers: tuple[int, ...]) -> None:
-    assert gap(events(*numbers), LOG, until=6, lost=False) is None
+    assert find_mismatch(events(*numbers), LOG, until=6, lost=False) is None
 
 
 @pytest.mark.parametrize(
@@ -51,26 +51,26 @@ def test_client_may_miss_events_before_trackstart(numbers: tuple[int, ...]) -> N
 )
 def test_history_with_wrong_events_is_rejected(numbers: tuple[int, ...], lost: bool) -> None:
     """Missing, duplicated and reordered events are all detected."""
-    assert gap(events(*numbers), LOG, until=6, lost=lost)
+    assert find_mismatch(events(*numbers), LOG, until=6, lost=lost)
 
 
 def test_last_event_may_be_lost_in_crash() -> None:
-    assert gap(events(1, 2, 4), LOG, until=6, lost=True) is None
+    assert find_mismatch(events(1, 2, 4), LOG, until=6, lost=True) is None
     # The daemon sent an event, but died before logging it.
-    assert gap([*events(4, 5), ["quorum", "1.6", True, [1]]], LOG, until=6, lost=True) is None
+    assert find_mismatch([*events(4, 5), ["quorum", "1.6", True, [1]]], LOG, until=6, lost=True) is None
 
 
 def test_client_may_miss_events_after_it_stops() -> None:
-    assert gap(events(1, 2), LOG, until=3.5, lost=False) is None
-    assert gap(events(1, 2), LOG, until=6, lost=False)
+    assert find_mismatch(events(1, 2), LOG, until=3.5, lost=False) is None
+    assert find_mismatch(events(1, 2), LOG, until=6, lost=False)
 
 
 def test_tracker_may_receive_first_ring_id_twice() -> None:
     """A history may start with a ring that is announced again later."""
-    assert gap(events(2, 2, 4, 5), LOG, until=6, lost=False, starts_early=True) is None
-    assert gap(events(2, 2, 2, 4, 5), LOG, until=6, lost=False, starts_early=True)
-    assert gap(events(2, 1, 2, 4, 5), LOG, until=6, lost=False, starts_early=True)
-    assert gap(events(2, 4), LOG, until=6, lost=False, starts_early=True)
+    assert find_mismatch(events(2, 2, 4, 5), LOG, until=6, lost=False, starts_early=True) is None
+    assert find_mismatch(events(2, 2, 2, 4, 5), LOG, until=6, lost=False, starts_early=True)
+    assert find_mismatch(events(2, 1, 2, 4, 5), LOG, until=6, lost=False, starts_early=True)
+    assert find_mismatch(events(2, 4), LOG, until=6, lost=False, starts_early=True)
 
 
 def test_quorum_is_unknown_if_log_is_ambiguous() -> None:

@@ -8,7 +8,7 @@ process and share a clock, so times on different nodes are comparable. The key r
 the isolated node still reports QUORATE after the others have announced a quorate partition without it.
 
 series        the cluster configurations, and how to partition them
-witness       the timestamped observations of one client
+observer      the timestamped observations of one client
 partitioning  the measurement loop
 figures       the results, their summary and their JSON format
 drawing       the plot

@@ -54,7 +54,7 @@ def _panel(axes: Any, series: Series) -> None:
     cuts = sorted(series.cuts, key=lambda cut: cut.overlap)
     others = [cut.others_announced for cut in cuts]
     axes.hlines(
-        range(len(cuts)), others, [_stopped(cut) for cut in cuts], colors=[_color(cut) for cut in cuts]
+        range(len(cuts)), others, [_quorum_lost_at(cut) for cut in cuts], colors=[_color(cut) for cut in cuts]
     )
     axes.axvline(
         series.bound, color=_BOUND, linestyle="--", linewidth=1, label="token + consensus after the cut"
@@ -65,7 +65,9 @@ def _panel(axes: Any, series: Series) -> None:
         (_NEITHER, "isolated node loses quorum first"),
     ):
         rows = [row for row, cut in enumerate(cuts) if _color(cut) == color]
-        axes.scatter([_stopped(cuts[row]) for row in rows], rows, s=9, color=color, marker="D", label=label)
+        axes.scatter(
+            [_quorum_lost_at(cuts[row]) for row in rows], rows, s=9, color=color, marker="D", label=label
+        )
     axes.set_title(series.title, loc="left", fontsize=10, weight="bold")
     axes.set_xlabel("seconds after the cut")
     axes.set_ylabel(f"{len(cuts)} cuts")
@@ -73,7 +75,7 @@ def _panel(axes: Any, series: Series) -> None:
     axes.set_xlim(left=0)
 
 
-def _stopped(cut: Cut) -> float:
+def _quorum_lost_at(cut: Cut) -> float:
     return cut.others_announced + cut.overlap
 
 

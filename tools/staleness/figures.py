@@ -55,9 +55,9 @@ class Series:
 ROWS: Final[Mapping[str, Callable[[Cut], float]]] = {
     "the others announce a quorate partition without the node": lambda cut: cut.others_announced,
     "the others' `getinfo` no longer counts its vote": lambda cut: cut.others_answered,
-    "the cut-off node announces that it is not quorate": lambda cut: cut.announced,
-    "the cut-off node's last `getinfo` that says QUORATE": lambda cut: cut.last_quorate_answer,
-    "**both sides say QUORATE for** (negative: the cut-off node stopped first)": lambda cut: cut.overlap,
+    "the isolated node announces that it is not quorate": lambda cut: cut.announced,
+    "the isolated node's last `getinfo` that returns QUORATE": lambda cut: cut.last_quorate_answer,
+    "**both sides report QUORATE for** (negative: the isolated node stopped first)": lambda cut: cut.overlap,
 }
 
 
@@ -95,7 +95,7 @@ def table(series: Series) -> str:
         cells = [f"{seconds:.3f}" for seconds in astuple(spread)]
         lines.append(f"| {name} | {' | '.join(cells)} |")
     both = sum(cut.overlap > 0 for cut in series.cuts)
-    conclusion = f"In {both} of {len(series.cuts)} cuts the cut-off node was the last to notice."
+    conclusion = f"In {both} of {len(series.cuts)} cuts the isolated node detected the partition last."
     return "\n".join([*lines, "", conclusion])
 
 

@@ -23,8 +23,8 @@ from harness.waiting import eventually_async
 from votequorum_ipc import Cmap
 
 from .figures import Cut, Series
+from .observer import Observer, device, observe
 from .series import Plan
-from .witness import Witness, device, witness
 
 _TIMEOUTS: Final = ("token", "token_retransmit", "hold", "consensus", "join", "merge")
 
@@ -37,7 +37,7 @@ def measure(plan: Plan, cuts: int, seed: int, progress: Callable[[], None]) -> S
     with (
         tempfile.TemporaryDirectory() as directory,
         cluster(plan.config, Path(directory)) as nodes,
-        _real_time(),
+        _real_time_priority(),
     ):
         return trio.run(_measure, nodes, plan, cuts, random.Random(seed), progress)
 
@@ -46,27 +46,27 @@ async def _measure(
     nodes: Cluster, plan: Plan, cuts: int, rng: random.Random, progress: Callable[[], None]
 ) -> Series:
     results = []
-    async with _observed(nodes, plan) as witnesses:
+    async with _observe_nodes(nodes, plan) as observers:
         for number in range(cuts):
-            await _settled(nodes, witnesses)
+            await _wait_until_settled(nodes, observers)
             await trio.sleep(rng.uniform(0, 2))
-            results.append(await _cut(nodes, witnesses, plan, plan.cut_off[number % len(plan.cut_off)]))
+            results.append(await _cut(nodes, observers, plan, plan.isolated[number % len(plan.isolated)]))
             nodes.heal()
             progress()
-    return Series(plan.title, await _timeouts(nodes), tuple(results))
+    return Series(plan.title, await _read_timeouts(nodes), tuple(results))
 
 
 @contextlib.asynccontextmanager
-async def _observed(nodes: Cluster, plan: Plan) -> AsyncIterator[list[Witness]]:
+async def _observe_nodes(nodes: Cluster, plan: Plan) -> AsyncIterator[list[Observer]]:
     async with contextlib.AsyncExitStack() as stack:
         for node in nodes:
             if plan.favored is not None:
                 favored = node.nodeid == plan.favored
                 await stack.enter_async_context(device(node, favored=favored, nodes=len(nodes.nodes)))
-        yield [await stack.enter_async_context(witness(node)) for node in nodes]
+        yield [await stack.enter_async_context(observe(node)) for node in nodes]
 
 
-async def _settled(nodes: Cluster, witnesses: Sequence[Witness]) -> None:
+async def _wait_until_settled(nodes: Cluster, observers: Sequence[Observer]) -> None:
     """Wait until all nodes are in one quorate membership with all votes."""
     await nodes.until_agreed(within=_DETECTION_TIMEOUT)
     votes = len(nodes.nodes)
@@ -75,18 +75,18 @@ async def _settled(nodes: Cluster, witnesses: Sequence[Witness]) -> None:
 
     def settled() -> bool:
         return all(
-            one.answers and one.answers[-1].quorate and one.answers[-1].total_votes == votes
-            for one in witnesses
+            one.responses and one.responses[-1].quorate and one.responses[-1].total_votes == votes
+            for one in observers
         )
 
     await eventually_async(settled, within=_DETECTION_TIMEOUT, otherwise=nodes.describe)
 
 
-async def _cut(nodes: Cluster, witnesses: Sequence[Witness], plan: Plan, nodeid: int) -> Cut:
-    for one in witnesses:
+async def _cut(nodes: Cluster, observers: Sequence[Observer], plan: Plan, nodeid: int) -> Cut:
+    for one in observers:
         one.clear()
     started_at = time.monotonic()
-    if plan.deaf:
+    if plan.one_way:
         nodes.switch.deafen(nodeid)
     else:
         nodes.switch.unplug(nodeid)
@@ -94,42 +94,42 @@ async def _cut(nodes: Cluster, witnesses: Sequence[Witness], plan: Plan, nodeid:
     if plan.paused:
         with nodes[nodeid].frozen():
             await trio.sleep(plan.paused)
-    [isolated] = [one for one in witnesses if one.nodeid == nodeid]
-    others = [one for one in witnesses if one.nodeid != nodeid]
+    [isolated] = [one for one in observers if one.nodeid == nodeid]
+    others = [one for one in observers if one.nodeid != nodeid]
 
-    def noticed() -> bool:
+    def detected() -> bool:
         return _reports_not_quorate(isolated) and all(_has_excluded(one, nodeid) for one in others)
 
-    await eventually_async(noticed, within=_DETECTION_TIMEOUT, otherwise=nodes.describe)
-    votes_before = isolated.answers[0].total_votes
-    first_reduced_answer = min(
-        answer.at for one in others for answer in one.answers if answer.total_votes < votes_before
+    await eventually_async(detected, within=_DETECTION_TIMEOUT, otherwise=nodes.describe)
+    votes_before = isolated.responses[0].total_votes
+    first_reduced_response = min(
+        response.at for one in others for response in one.responses if response.total_votes < votes_before
     )
     return Cut(
         node=nodeid,
         took=cut - started_at,
         others_announced=min(_exclusion_time(one, nodeid) for one in others) - cut,
-        others_answered=first_reduced_answer - cut,
-        announced=min(one.at for one in isolated.announcements if not one.quorate) - cut,
-        last_quorate_answer=max(answer.at for answer in isolated.answers if answer.quorate) - cut,
+        others_answered=first_reduced_response - cut,
+        announced=min(one.at for one in isolated.notifications if not one.quorate) - cut,
+        last_quorate_answer=max(response.at for response in isolated.responses if response.quorate) - cut,
     )
 
 
-def _reports_not_quorate(isolated: Witness) -> bool:
-    announced = any(not one.quorate for one in isolated.announcements)
-    return announced and not isolated.answers[-1].quorate
+def _reports_not_quorate(isolated: Observer) -> bool:
+    announced = any(not one.quorate for one in isolated.notifications)
+    return announced and not isolated.responses[-1].quorate
 
 
-def _has_excluded(one: Witness, nodeid: int) -> bool:
-    announced = any(each.quorate and nodeid not in each.members for each in one.announcements)
-    return announced and one.answers[-1].total_votes < one.answers[0].total_votes
+def _has_excluded(one: Observer, nodeid: int) -> bool:
+    announced = any(each.quorate and nodeid not in each.members for each in one.notifications)
+    return announced and one.responses[-1].total_votes < one.responses[0].total_votes
 
 
-def _exclusion_time(one: Witness, nodeid: int) -> float:
-    return min(each.at for each in one.announcements if each.quorate and nodeid not in each.members)
+def _exclusion_time(one: Observer, nodeid: int) -> float:
+    return min(each.at for each in one.notifications if each.quorate and nodeid not in each.members)
 
 
-async def _timeouts(nodes: Cluster) -> dict[str, int]:
+async def _read_timeouts(nodes: Cluster) -> dict[str, int]:
     with nodes[1].namespace():
         handle = await Cmap.initialize()
     async with handle:
@@ -137,7 +137,7 @@ async def _timeouts(nodes: Cluster) -> dict[str, int]:
 
 
 @contextlib.contextmanager
-def _real_time() -> Iterator[None]:
+def _real_time_priority() -> Iterator[None]:
     """Run with the lowest real-time priority if permitted. Child processes do not inherit it."""
     before = os.sched_getscheduler(0), os.sched_getparam(0)
     with contextlib.suppress(PermissionError):

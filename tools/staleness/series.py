@@ -21,11 +21,11 @@ class Plan:
 
     title: str
     config: Config
-    cut_off: tuple[int, ...]
+    isolated: tuple[int, ...]
     """The nodes to isolate, in rotation."""
     favored: int | None = None
     """The node that the quorum device votes for during a partition; None without a device."""
-    deaf: bool = False
+    one_way: bool = False
     """Whether the partition is one-way: the isolated node can send but not receive."""
     paused: float = 0.0
     """Seconds for which corosync on the isolated node is stopped when the partition begins."""
@@ -33,27 +33,27 @@ class Plan:
 
 PLANS: Final[Mapping[str, Plan]] = {
     "default": Plan(
-        "three nodes, default timeouts", Config(nodes=three_nodes(), totem=_DEFAULT), cut_off=(1, 2, 3)
+        "three nodes, default timeouts", Config(nodes=three_nodes(), totem=_DEFAULT), isolated=(1, 2, 3)
     ),
     "short": Plan(
-        "three nodes, short timeouts", Config(nodes=three_nodes(), totem=_SHORT), cut_off=(1, 2, 3)
+        "three nodes, short timeouts", Config(nodes=three_nodes(), totem=_SHORT), isolated=(1, 2, 3)
     ),
     "device": Plan(
         "two nodes and a quorum device, short timeouts",
         Config(nodes=(Node(1), Node(2)), device=Device(), totem=_SHORT),
-        cut_off=(2,),
+        isolated=(2,),
         favored=1,
     ),
     "deaf": Plan(
         "three nodes, one receives nothing but still sends, short timeouts",
         Config(nodes=three_nodes(), totem=_SHORT),
-        cut_off=(1, 2, 3),
-        deaf=True,
+        isolated=(1, 2, 3),
+        one_way=True,
     ),
     "paused": Plan(
-        "three nodes, corosync on the cut-off node paused for 4 s, short timeouts",
+        "three nodes, corosync on the isolated node paused for 4 s, short timeouts",
         Config(nodes=three_nodes(), totem=_SHORT),
-        cut_off=(1, 2, 3),
+        isolated=(1, 2, 3),
         paused=4.0,
     ),
 }

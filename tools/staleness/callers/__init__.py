@@ -3,7 +3,7 @@
   python -m tools.staleness.callers --trials 10 --healthy-minutes 5
 
 All callers run concurrently on one node of a three-node cluster with corosync's default timeouts. For each
-fault, the tool prints how long each caller went on reporting quorum. It exits with status 1 if a caller
+fault, the tool prints how long each caller kept reporting quorum. It exits with status 1 if a caller
 exceeded its bound, or reported anything but quorum while the cluster was healthy.
 
 On a busy machine, the frozen watcher can be stopped between getting a view and printing it. It then reports

@@ -26,12 +26,12 @@ _SETTLING_TIME: Final = 3.0
 """The minimum number of seconds between a recovery and the next fault."""
 
 
-def check_fault(trials: Trials, fault: Fault, count: int, chance: random.Random) -> bool:
+def check_fault(trials: Trials, fault: Fault, count: int, rng: random.Random) -> bool:
     """Inject a fault `count` times. Return whether every caller has stayed within its bound."""
     by_caller: dict[str, list[Measurement]] = {}
     for _ in range(count):
         # The outcome depends on where the token is, and on when each watcher has last polled.
-        time.sleep(_SETTLING_TIME + chance.uniform(0, 2))
+        time.sleep(_SETTLING_TIME + rng.uniform(0, 2))
         for measurement in trials.measure(fault):
             by_caller.setdefault(measurement.caller.name, []).append(measurement)
     click.echo(f"{fault:24}within bound    bound  longest  slowest recovery")
@@ -77,7 +77,7 @@ def main(count: int, faults: tuple[str, ...], healthy_minutes: float, seed: int)
     if reason := requirements.missing():
         raise click.ClickException(reason)
     leftovers.reap()
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     passed = True
     with contextlib.ExitStack() as stack:
         directory = stack.enter_context(tempfile.TemporaryDirectory())
@@ -87,7 +87,7 @@ def main(count: int, faults: tuple[str, ...], healthy_minutes: float, seed: int)
             passed &= check_healthy(trials, healthy_minutes)
         if count:
             for fault in faults or Fault:
-                passed &= check_fault(trials, Fault(fault), count, chance)
+                passed &= check_fault(trials, Fault(fault), count, rng)
     click.echo(f"load average over 15 minutes: {os.getloadavg()[2]:.1f}, on {os.cpu_count()} CPUs")
     sys.exit(0 if passed else 1)
 

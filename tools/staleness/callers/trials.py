@@ -135,7 +135,7 @@ class Trials:
             self._idle.set()
             started_at = self._inject(fault)
             stack.enter_context(self._process(late_run, _RUN))
-            self._sit_out(fault)
+            self._wait_during_fault(fault)
             repaired_at = time.monotonic()
             self._nodes[NODE].signal(signal.SIGCONT)
             self._nodes.heal()
@@ -159,7 +159,7 @@ class Trials:
             self._frozen.send_signal(signal.SIGSTOP)
         return time.monotonic()
 
-    def _sit_out(self, fault: Fault) -> None:
+    def _wait_during_fault(self, fault: Fault) -> None:
         time.sleep(_OUTAGE / 2)
         if fault is Fault.PAUSE:
             self._nodes.isolate(NODE)

@@ -28,7 +28,7 @@ _DEVICE_POLL_INTERVAL: Final = 2.0
 
 
 @dataclass(frozen=True)
-class Announcement:
+class Notification:
     """A quorum notification."""
 
     at: float
@@ -37,60 +37,60 @@ class Announcement:
 
 
 @dataclass(frozen=True)
-class Answer:
-    """A `getinfo` response, which the daemon generated between `asked` and `at`."""
+class Response:
+    """A `getinfo` response, which the daemon generated between `sent_at` and `at`."""
 
-    asked: float
+    sent_at: float
     at: float
     quorate: bool
     total_votes: int
 
 
-class Witness:
+class Observer:
     """The observations on one node since the last `clear`."""
 
     def __init__(self, nodeid: int, quorum: Quorum, votequorum: Votequorum) -> None:
         self.nodeid = nodeid
-        self.announcements: list[Announcement] = []
-        self.answers: list[Answer] = []
+        self.notifications: list[Notification] = []
+        self.responses: list[Response] = []
         self._quorum = quorum
         self._votequorum = votequorum
 
     def clear(self) -> None:
         """Discard all observations."""
-        self.announcements.clear()
-        self.answers.clear()
+        self.notifications.clear()
+        self.responses.clear()
 
     async def listen(self) -> None:
         """Record notifications until cancelled."""
         await self._quorum.trackstart()
         async for event in self._quorum.events():
             if isinstance(event, QuorumV1Notification):
-                self.announcements.append(Announcement(time.monotonic(), event.quorate, event.members))
+                self.notifications.append(Notification(time.monotonic(), event.quorate, event.members))
 
     async def poll(self) -> None:
         """Record `getinfo` responses until cancelled, ignoring `TryAgain`."""
         while True:
-            asked = time.monotonic()
+            sent_at = time.monotonic()
             with contextlib.suppress(TryAgain):
                 info = await self._votequorum.getinfo()
                 quorate = InfoFlags.QUORATE in info.flags
-                self.answers.append(Answer(asked, time.monotonic(), quorate, info.total_votes))
+                self.responses.append(Response(sent_at, time.monotonic(), quorate, info.total_votes))
             await trio.sleep(GETINFO_INTERVAL)
 
 
 @contextlib.asynccontextmanager
-async def witness(daemon: Daemon) -> AsyncIterator[Witness]:
+async def observe(daemon: Daemon) -> AsyncIterator[Observer]:
     """Observe a node for the duration of the block."""
     async with contextlib.AsyncExitStack() as stack:
         with daemon.namespace():
             quorum = await stack.enter_async_context(await Quorum.initialize())
             votequorum = await stack.enter_async_context(await Votequorum.initialize())
-        seen = Witness(daemon.nodeid, quorum, votequorum)
+        observer = Observer(daemon.nodeid, quorum, votequorum)
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(seen.listen)
-            nursery.start_soon(seen.poll)
-            yield seen
+            nursery.start_soon(observer.listen)
+            nursery.start_soon(observer.poll)
+            yield observer
             nursery.cancel_scope.cancel()
 
 
@@ -108,19 +108,19 @@ async def device(daemon: Daemon, *, favored: bool, nodes: int) -> AsyncIterator[
             members, ring_id = ring[-1].members, ring[-1].ring_id
             await _poll(handle, cast_vote=favored or len(members) == nodes, ring_id=ring_id)
 
-        async def follow() -> None:
+        async def track_membership() -> None:
             async for event in handle.events():
                 if isinstance(event, NodelistNotification):
                     ring.append(event)
                     await poll()
 
-        async def stay_alive() -> None:
+        async def poll_periodically() -> None:
             while True:
                 await trio.sleep(_DEVICE_POLL_INTERVAL)
                 await poll()
 
-        nursery.start_soon(follow)
-        nursery.start_soon(stay_alive)
+        nursery.start_soon(track_membership)
+        nursery.start_soon(poll_periodically)
         yield
         nursery.cancel_scope.cancel()
 
