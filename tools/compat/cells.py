@@ -60,7 +60,7 @@ VM_TESTS = (
     "tests/against_corosync/test_calls.py::test_quorum_calls_match_libquorum",
     "tests/against_corosync/test_calls.py::test_events_match_libvotequorum",
     "tests/against_corosync/test_calls.py::test_cmap_matches_libcmap",
-    "tests/ring/test_buffer.py::test_chunk_released_after_copy",
+    "tests/ring/test_buffer.py::test_chunk_is_freed_after_memory_barrier",
     "tests/ring/test_buffer.py::test_reader_does_not_modify_data",
     "tests/against_corosync/test_protocol.py",
 )
