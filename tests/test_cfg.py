@@ -48,7 +48,7 @@ async def connected(node: Daemon) -> Cfg:
 
 
 @all_backends()
-async def test_local_node_and_address(any_daemon: AnyDaemon) -> None:
+async def test_client_reports_local_node_id_and_address(any_daemon: AnyDaemon) -> None:
     async with await Cfg.initialize() as cfg:
         assert await cfg.local_get() == 1
         assert [str(address) for address in await cfg.get_node_addrs(0)] == ["127.0.0.1"]

@@ -90,7 +90,7 @@ async def test_binary_value_round_trip(any_shm_daemon: AnyDaemon, size: int) -> 
 
 
 @pytest.mark.parametrize("kind", [None, ValueType.BINARY])
-async def test_array_value_is_measured_in_bytes(any_shm_daemon, kind):
+async def test_array_value_is_stored_as_raw_bytes(any_shm_daemon, kind):
     words = array.array("I", [1, 2, 3, 4])
     async with Cmap.initialize() as cmap:
         await cmap.set("example.key", words, kind)
@@ -106,7 +106,7 @@ async def test_set_rejects_float_out_of_range(any_shm_daemon):
             await cmap.set("example.key", 1e40, ValueType.FLOAT)
 
 
-async def test_events_distinguish_empty_from_missing(any_shm_daemon):
+async def test_empty_value_differs_from_no_key_in_events(any_shm_daemon):
     with fail_after(DEADLINE):
         async with Cmap.initialize() as cmap:
             await cmap.track_add("example.key", ALL)

@@ -61,7 +61,7 @@ async def send_fragment(connection: Connection, type_: int, message: bytes, msgl
 
 
 @all_backends()
-async def test_member_receives_its_own_events(daemon: Daemon) -> None:
+async def test_member_sees_own_join_messages_and_leave(daemon: Daemon) -> None:
     with fail_after(DEADLINE):
         async with await Cpg.initialize(deliver_initial_totem_conf=True) as cpg:
             assert await cpg.local_get() == 1
@@ -191,7 +191,8 @@ async def test_large_message_is_intact_if_members_join(any_daemon: AnyDaemon) ->
     assert messages == [True] * 3
 
 
-async def test_mcast_restarts_if_member_joins_midway(any_daemon, monkeypatch):
+async def test_large_mcast_is_resent_if_member_joins(any_daemon, monkeypatch):
+    """The member joins after the first fragment has been sent."""
     message = random.Random(0).randbytes(WHOLE + 1000)
     refused = []
     async with contextlib.AsyncExitStack() as stack:

@@ -70,7 +70,7 @@ async def next_message(cpg):
     [[b"lost"], [b"a", b"lost"], [b"lost", b"a"], [bytes(999) + b"lost", bytes(999) + b"kept"]],
     ids=["only", "last", "first", "similar"],
 )
-async def test_finalize_reports_dropped_message(dropping, messages, leave):
+async def test_finalize_raises_if_a_message_was_dropped(dropping, messages, leave):
     async with simulated_member() as cpg:
         for message in messages:
             await cpg.mcast(message)
@@ -299,7 +299,7 @@ def held(monkeypatch):
     return deliveries
 
 
-async def test_context_exit_waits_for_late_delivery(held, mock_clock):
+async def test_closing_waits_until_message_is_delivered(held, mock_clock):
     """With default timeouts, corosync takes eight seconds to notice that a node has failed."""
 
     async def deliver_late():
@@ -321,7 +321,7 @@ async def test_context_exit_waits_for_late_delivery(held, mock_clock):
         nursery.start_soon(deliver_late)
 
 
-async def test_context_exit_times_out_if_undelivered(held, monkeypatch):
+async def test_close_times_out_if_mcast_is_undelivered(held, monkeypatch):
     monkeypatch.setattr("votequorum_ipc.cpg._DELIVERY_TIMEOUT", 0.01)
     async with simulated_cluster(1) as cluster:
         with pytest.raises(Timeout, match=r"last message .* delivered nothing"):  # noqa: PT012
@@ -330,7 +330,7 @@ async def test_context_exit_times_out_if_undelivered(held, monkeypatch):
                 await cpg.mcast(b"never")
 
 
-async def test_delivery_is_not_awaited_after_exception(held):
+async def test_exception_closes_client_without_waiting(held):
     """We couldn't report a loss anyway, and Ctrl-C must not wait for the cluster."""
     async with simulated_cluster(1) as cluster:
         with pytest.raises(KeyError):  # noqa: PT012
@@ -342,7 +342,7 @@ async def test_delivery_is_not_awaited_after_exception(held):
 
 
 @pytest.mark.parametrize("size", [1, 10_000])
-async def test_finalize_does_not_await_consumed_events(size):
+async def test_cpg_closes_after_raw_read_of_own_message(size):
     """The handle must not wait for events that the program has taken from `Cpg.connection`."""
     async with simulated_member() as cpg:
         await cpg.connection.next_event()
@@ -351,7 +351,7 @@ async def test_finalize_does_not_await_consumed_events(size):
 
 
 @pytest.mark.parametrize("message", [b"kept", b"lost"])
-async def test_finalize_reports_loss_after_daemon_death(dropping, message):
+async def test_finalize_raises_if_crash_loses_multicast(dropping, message):
     """Reading an earlier event can notice the disconnect without raising an error."""
     async with simulated_cluster(1) as cluster:
         cpg = await Cpg.initialize(address=cluster.address(1))

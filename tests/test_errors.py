@@ -63,7 +63,7 @@ def test_code_is_converted_to_exception(code: CsErrorCode) -> None:
 
 
 @pytest.mark.parametrize("number", [0, 1, 29, 31, 99, 101, -1, 1 << 30])
-def test_invalid_code_becomes_message_error(number: int) -> None:
+def test_invalid_error_code_maps_to_messageerror(number: int) -> None:
     error = error_from_code(number)
     assert isinstance(error, MessageError)
     assert error.field == "error"

@@ -89,7 +89,7 @@ async def test_dispatch_one_waits_for_one_event(tracked: tuple[Votequorum, list[
 
 
 @all_backends()
-async def test_dispatch_nonblocking_raises_try_again(
+async def test_nonblocking_dispatch_raises_if_no_event(
     tracked: tuple[Votequorum, list[object]],
 ) -> None:
     handle, called = tracked

@@ -62,7 +62,7 @@ async def test_v2_daemon_gets_no_v3_requests(start_daemon):
             assert await cmap.get("totem.version") == 2
 
 
-async def test_only_corosync_2_may_use_old_response_id(start_daemon, shm_daemon, monkeypatch):
+async def test_reload_accepts_id_15_only_from_corosync_2(start_daemon, shm_daemon, monkeypatch):
     """A reload response with id 15 is accepted from corosync 2, but not from corosync 3."""
 
     async def respond_with_id_15(*args, **kwargs):
@@ -78,14 +78,14 @@ async def test_only_corosync_2_may_use_old_response_id(start_daemon, shm_daemon,
             await cfg.reload_config()
 
 
-async def test_version_is_that_of_connected_daemon(start_daemon, shm_daemon):
+async def test_version_check_ignores_other_daemons(start_daemon, shm_daemon):
     """Another daemon at the same address is not mistaken for the connected one."""
     async with Cfg.initialize() as cfg:
         with start_daemon(PosingAsVersion2()).namespace():
             assert (await cfg.node_status_get(1)).nodeid == 1
 
 
-async def test_version_is_not_checked_if_given_a_socket(shm_daemon):
+async def test_connected_socket_skips_daemon_version_check(shm_daemon):
     """A client that is given a connected socket has no address at which to check the version."""
     async with Quorum.initialize(address=shm_daemon.connect("quorum")) as quorum:
         assert await quorum.getquorate()
@@ -122,7 +122,7 @@ def handshakes(monkeypatch):
     return services
 
 
-async def test_cfg_calls_do_not_open_connections(shm_daemon, handshakes):
+async def test_cfg_client_connects_to_cmap_only_once(shm_daemon, handshakes):
     with assert_no_leaks():
         cfg = await Cfg.initialize()
         async with trio.open_nursery() as nursery:
@@ -134,7 +134,7 @@ async def test_cfg_calls_do_not_open_connections(shm_daemon, handshakes):
     assert handshakes == ["cfg", "cmap"]
 
 
-async def test_version_is_checked_once(shm_daemon, handshakes):
+async def test_corosync_version_is_queried_only_once(shm_daemon, handshakes):
     async with Votequorum.initialize() as vq:
         assert handshakes == ["votequorum"]
         async with trio.open_nursery() as nursery:
@@ -163,6 +163,6 @@ with Cfg.initialize() as cfg:
 
 
 @pytest.mark.real_root
-def test_cfg_works_after_dropping_privileges(shm_daemon):
+def test_cfg_client_still_works_after_setuid(shm_daemon):
     done = shm_daemon.run([sys.executable, "-c", DROPS_PRIVILEGES])
     assert (done.stdout, done.stderr) == ("1\n", "")

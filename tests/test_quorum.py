@@ -23,7 +23,7 @@ from votequorum_ipc import (
     [(0, [QuorumV0Notification]), (1, [QuorumNodelistNotification, QuorumV1Notification])],
 )
 @all_backends()
-async def test_dispatch_runs_callbacks_for_each_model(any_daemon, model, expected):
+async def test_dispatch_runs_v0_and_v1_callbacks(any_daemon, model, expected):
     """The callbacks return a value, which `dispatch` ignores."""
 
     def record(event):
@@ -40,7 +40,7 @@ async def test_dispatch_runs_callbacks_for_each_model(any_daemon, model, expecte
     assert events == expected
 
 
-async def test_initialize_leaves_one_connection_open(any_daemon):
+async def test_initialize_closes_its_cmap_connection(any_daemon):
     """The temporary cmap connection for checking corosync's version must be closed."""
     async with Quorum.initialize():
         await eventually_async(lambda: len(any_daemon.connections()) == 1)

@@ -47,7 +47,7 @@ async def test_backoff_doubles_with_cap_and_jitter(
     assert len({round(pauses[-1], 6) for pauses in runs}) > 10
 
 
-async def test_deadline_raises_last_error(autojump_clock: trio.testing.MockClock) -> None:
+async def test_last_error_is_raised_at_deadline(autojump_clock: trio.testing.MockClock) -> None:
     busy = Busy(10**6)
     start = trio.current_time()
     with pytest.raises(TryAgain) as refused:
@@ -56,7 +56,8 @@ async def test_deadline_raises_last_error(autojump_clock: trio.testing.MockClock
     assert start + 30 - LONGEST_PAUSE <= trio.current_time() <= start + 30
 
 
-async def test_timeout_is_relative(autojump_clock: trio.testing.MockClock) -> None:
+async def test_retry_gives_up_after_timeout(autojump_clock: trio.testing.MockClock) -> None:
+    """The timeout is relative to the start of the call."""
     start = trio.current_time()
     with pytest.raises(TryAgain):
         await retry(Busy(10**6), "", timeout=30)

@@ -80,7 +80,7 @@ def upgraded(directory: Path, *arguments: str) -> Iterator[Program]:
 
 
 @pytest.mark.parametrize("program", PROGRAMS)
-def test_program_keeps_running_after_upgrade(program: str, tmp_path: Path) -> None:
+def test_program_survives_upgrade_of_this_package(program: str, tmp_path: Path) -> None:
     before, after, without, with_quorum = PROGRAMS[program]
     with simulated_cluster_in_thread(nodes=3) as cluster:
         address = cluster.address(1)

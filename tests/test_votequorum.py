@@ -183,7 +183,7 @@ async def test_out_of_range_vote_is_rejected(any_shm_daemon, vote):
 # --- events ---
 
 
-async def test_unknown_event_raises():
+async def test_unrecognized_event_id_raises_message_error():
     with threaded_server("shm") as server:
         async with Votequorum.initialize(address=server.address) as vq:
             server.do(lambda: server.service.clients[0].notify(response(1000)))
@@ -206,7 +206,7 @@ def test_fileno_stays_readable_after_timeout(any_daemon, blocking_clock):
 
 
 @all_backends()
-async def test_dispatch_uses_next_event_of_subclass(any_daemon):
+async def test_dispatch_calls_overridden_next_event(any_daemon):
     class Logging(Votequorum):
         async def next_event(self):
             logged.append(await super().next_event())
@@ -249,7 +249,7 @@ def test_callback_may_return_an_asyncio_task(any_shm_daemon):
     assert isinstance(asyncio.run(main()), QuorumNotification)
 
 
-def test_blocking_dispatch_runs_async_callback(any_shm_daemon):
+def test_blocking_client_runs_async_callback(any_shm_daemon):
     async def callback(event):
         events.append(event)
 

@@ -107,7 +107,7 @@ def c_values(real_corosync: None, tmp_path_factory: pytest.TempPathFactory) -> d
 
 
 @pytest.mark.parametrize("expression", EXPECTED)
-def test_value_matches_c_headers(c_values: dict[str, int], expression: str) -> None:
+def test_constants_match_c_headers(c_values: dict[str, int], expression: str) -> None:
     assert EXPECTED[expression] == c_values[expression]
 
 
@@ -134,7 +134,7 @@ UNKNOWN_FLAGS = range(1 << 20, 1 << 32, (1 << 32) // 999)
 
 
 @pytest.mark.parametrize("flags", [InfoFlags, TrackFlags, TrackType])
-def test_unknown_flags_are_not_cached(flags: type[OpenFlag]) -> None:
+def test_undefined_flag_values_do_not_leak_memory(flags: type[OpenFlag]) -> None:
     remembered = len(flags._value2member_map_)
     for number in UNKNOWN_FLAGS:
         assert flags(number) == number
@@ -143,7 +143,7 @@ def test_unknown_flags_are_not_cached(flags: type[OpenFlag]) -> None:
     assert len(flags._value2member_map_) - remembered <= len(flags)
 
 
-async def test_simulator_does_not_cache_unknown_flags() -> None:
+async def test_unknown_track_flags_do_not_leak_memory() -> None:
     """A client that keeps sending new flag values must not grow the simulator's memory."""
     async with simulated_cluster(1) as cluster, await Votequorum.initialize(address=cluster.address(1)) as vq:
         await vq.trackstart(flags=TrackFlags.CURRENT)

@@ -188,7 +188,7 @@ def connected(number: int) -> Results:
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-async def test_concurrent_c_clients(host: Host, transport: Transport) -> None:
+async def test_simulator_serves_many_c_clients(host: Host, transport: Transport) -> None:
     async with served(ClusterConfig.of(3), transport):
         assert set(await trio.to_thread.run_sync(in_host, host, lambda: connected(10))) == {CS_OK}
 

@@ -148,7 +148,7 @@ async def test_extra_info_raises_on_old_corosync(both: tuple[Votequorum, CVotequ
 
 @pytest.mark.parametrize("data", [b"12345", b"\0" * 8, bytes(range(256)) * 16, b""], ids=len)
 @all_backends()
-async def test_extra_info_round_trip(both: tuple[Votequorum, CVotequorum], data: bytes) -> None:
+async def test_qdevice_extra_info_can_be_read_back(both: tuple[Votequorum, CVotequorum], data: bytes) -> None:
     ours, _ = both
     if not knows_extra_info():
         pytest.skip("this corosync does not know the calls")
@@ -298,7 +298,7 @@ async def test_cmap_get_retries_if_value_grows(daemon: Daemon, monkeypatch: pyte
 
 
 @all_backends()
-async def test_cmap_maximum_value_length(daemon: Daemon) -> None:
+async def test_longest_cmap_value_is_read_intact(daemon: Daemon) -> None:
     longest = "v" * (16 * 1024 - 1)
     with CMap() as theirs:
         async with await Cmap.initialize() as ours:

@@ -93,7 +93,7 @@ def test_nonvoting_device_matches_corosync_qdevice(node: Daemon) -> None:
     terminate(ours)
 
 
-def test_second_device_name_is_refused(node: Daemon) -> None:
+def test_cannot_register_while_corosync_qdevice_runs(node: Daemon) -> None:
     theirs = start(node, ["corosync-qdevice", "-f"])
     wait_for_output(node, "NMW")
     other = [*OURS, "--exec", "true"]
@@ -131,7 +131,7 @@ async def test_device_refused_if_corosync_qdevice_runs(node: Daemon) -> None:
     terminate(theirs)
 
 
-async def test_leftover_registration_can_be_reused(node: Daemon) -> None:
+async def test_new_device_takes_over_old_registration(node: Daemon) -> None:
     """Neither `model: net`, nor the name, nor an existing registration implies corosync-qdevice."""
     with node.namespace():
         async with QuorumDevice("Qdevice", leave_registered=True) as device:

@@ -164,7 +164,7 @@ def test_libqb_truncates_some_header_files(shm_daemon: Daemon) -> None:
         assert sizes == {"request": whole, "response": cut, "event": cut}
 
 
-def test_only_events_send_a_notification_byte(shm_daemon: Daemon) -> None:
+def test_only_events_write_a_byte_to_the_socket(shm_daemon: Daemon) -> None:
     with RawConnection(shm_daemon) as bare:
         bare.socket.setblocking(False)
         bare.send(GETINFO)
@@ -308,7 +308,7 @@ def test_datagram_sockets_use_abstract_names(
 # --- flow control ---
 
 
-def test_flow_control_during_sync(
+def test_votequorum_responds_during_membership_sync(
     start_cluster: StartCluster,
 ) -> None:
     """While corosync synchronizes, quorum and cmap are at level 2, but votequorum stays at 0."""
@@ -406,7 +406,7 @@ def test_setvotes_treats_node_0_as_the_device(start_daemon: StartDaemon) -> None
         assert client.getinfo()[1]["node_votes"] == 1
 
 
-def test_quorum_is_truncated_to_8_bits(start_daemon: StartDaemon) -> None:
+def test_getinfo_reports_quorum_modulo_256(start_daemon: StartDaemon) -> None:
     with opened(start_daemon(Config())) as (client, _):
         assert client.setvotes(1, 600) == CS_OK
         eventually(lambda: client.getinfo()[1]["total_votes"] == 600, otherwise="the votes are 600")
@@ -455,7 +455,7 @@ def test_cmap_keys_iterate_in_byte_order(start_daemon: StartDaemon) -> None:
 
 
 @pytest.mark.skipif(sys.byteorder == "big", reason="the value of a sem_t is its second word there")
-def test_semaphore_overflows_into_next_field() -> None:
+def test_sem_post_on_minus_one_changes_next_field() -> None:
     """sem_post() on a count of -1 overflows into the next word, the flow control level."""
     sent_and_level = ctypes.create_string_buffer(struct.pack("=ii", -1, 0), SEM_T_SIZE)
     assert ctypes.CDLL(None).sem_post(sent_and_level) == 0

@@ -357,7 +357,7 @@ async def test_vote_can_be_kept_after_cancellation(single: Daemon) -> None:
 # --- membership changes ---
 
 
-async def test_ring_change_cancels_pending_vote(pair: Cluster) -> None:
+async def test_membership_change_cancels_vote_callback(pair: Cluster) -> None:
     """The decision for the old ring is still pending when the new ring forms.
 
     We block the new decision too.
@@ -417,7 +417,7 @@ async def test_corosync_rejects_stale_ring_id(pair: Cluster) -> None:
         await voter.cast(False)
 
 
-async def test_device_votes_again_in_each_new_ring(pair: Cluster) -> None:
+async def test_device_votes_after_each_membership_change(pair: Cluster) -> None:
     rings: set[RingId | None] = set()
 
     def report(ballot: Ballot) -> None:
@@ -441,7 +441,7 @@ async def test_device_votes_again_in_each_new_ring(pair: Cluster) -> None:
     assert len(rings) >= 5
 
 
-async def test_device_starts_during_sync(pair: Cluster) -> None:
+async def test_device_can_start_during_membership_change(pair: Cluster) -> None:
     """The device starts while corosync waits for a poll from its killed predecessor.
 
     cmap doesn't respond until the device has polled, so the device must not wait for cmap.
@@ -650,7 +650,7 @@ async def test_reload_ignores_startup_only_options(
 
 
 @pytest.mark.parametrize("mode", ["two_node", "last_man_standing", "auto_tie_breaker", "allow_downscale"])
-async def test_conflicting_option_prevents_startup(start_daemon: StartDaemon, mode: str) -> None:
+async def test_corosync_exits_if_option_forbids_device(start_daemon: StartDaemon, mode: str) -> None:
     with pytest.raises(AssertionError, match="has died"):
         start_daemon(Config(nodes=(Node(1), Node(2)), quorum={mode: 1}, device=device(TIMEOUT)))
 

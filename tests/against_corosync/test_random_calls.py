@@ -191,7 +191,9 @@ CONFIGS = [
 
 
 @pytest.mark.parametrize("seed", range(12))
-async def test_one_node_matches_corosync(start_daemon: StartDaemon, host: Host, seed: int) -> None:
+async def test_single_simulated_node_matches_corosync(
+    start_daemon: StartDaemon, host: Host, seed: int
+) -> None:
     config, kinds = CONFIGS[seed % len(CONFIGS)]
     transport: Transport = "shm" if seed % 2 else "socket"
     daemon = start_daemon(config)

@@ -49,7 +49,7 @@ def follow(recording: Recording, change: Change) -> list[Reports]:
 
 @pytest.mark.parametrize("change", [as_observed, without_order])
 @pytest.mark.parametrize("recording", RECORDED)
-def test_model_matches_recording(recording: Recording, change: Change) -> None:
+def test_simulator_matches_recorded_clusters(recording: Recording, change: Change) -> None:
     assert follow(recording, change) == recording.reports
 
 
@@ -59,14 +59,14 @@ def default_order(members: tuple[int, ...]) -> tuple[int, ...]:
     return members[first:] + members[:first]
 
 
-def test_message_order_in_recorded_rings() -> None:
+def test_simulator_matches_recorded_sender_order() -> None:
     rings = {ring for recording in RECORDED for step in recording.rings for ring in step}
     assert {len(ring.members) for ring in rings} == {1, 2, 3}
     assert [ring for ring in rings if ring.senders != default_order(ring.members)] == []
 
 
 @pytest.mark.thorough
-def test_message_order_in_five_node_ring(start_cluster: StartCluster) -> None:
+def test_model_predicts_order_in_which_five_nodes_send(start_cluster: StartCluster) -> None:
     """Excluded from `make test`, because on a busy machine a different node may send first."""
     nodeids = (1, 2, 3, 4, 5)
     real = start_cluster(Config(nodes=tuple(map(Node, nodeids)), debug=True))
@@ -99,11 +99,11 @@ debug   [VOTEQ ] got nodeinfo message from cluster node 1
 """
 
 
-def test_completed_rings_are_parsed_from_log() -> None:
+def test_memberships_are_parsed_from_corosync_log() -> None:
     (ring,) = rings_in(LOG)
     assert ring == Ring(0x12, (1, 2), (2, 1))
 
 
-def test_rings_are_sorted_and_deduplicated() -> None:
+def test_logged_memberships_are_merged_in_order() -> None:
     later = LOG + "notice  [QUORUM] Members[3]: 1 2 3\n"
     assert in_order([later, LOG]) == [Ring(0x12, (1, 2), (2, 1)), Ring(0x1E, (1, 2, 3), (1,))]

@@ -73,7 +73,7 @@ print({LOOPS_IMPORTED})
     assert output_of(program, daemon) == "1 True corosync_votequorum\n1\nset()\n"
 
 
-def test_events_iterator(vq: Votequorum) -> None:
+def test_events_method_yields_notifications(vq: Votequorum) -> None:
     vq.trackstart(7)
     events = vq.events(timeout=DEADLINE)
     assert [type(next(events)) for _ in range(2)] == [NodelistNotification, QuorumNotification]
@@ -232,7 +232,7 @@ handles[0].fileno()
     eventually(lambda: daemon.connections() == [])
 
 
-def test_cmap_tracking(any_daemon: AnyDaemon) -> None:
+def test_tracked_cmap_key_reports_change(any_daemon: AnyDaemon) -> None:
     with Cmap.initialize() as cmap, Votequorum.initialize() as vq:
         track = cmap.track_add("runtime.votequorum.ev_barrier", TrackType.MODIFY)
         vq.setvotes(1, MANY_VOTES)
@@ -307,7 +307,7 @@ def test_client_classes_are_introspectable(theirs: type, ours: type) -> None:
     assert get_type_hints(ours.initialize)["return"] is ours
 
 
-def test_autospec_of_blocking_client() -> None:
+def test_client_can_be_mocked_with_autospec() -> None:
     client = mock.create_autospec(Votequorum)
     with client.initialize(timeout=1) as vq:
         vq.getinfo()
@@ -318,7 +318,7 @@ def test_autospec_of_blocking_client() -> None:
         instance.setvotes(1)
 
 
-async def test_autospec_of_async_client() -> None:
+async def test_async_client_can_be_mocked_with_autospec() -> None:
     """This is the usage that the manual shows."""
     vq = mock.create_autospec(AsyncVotequorum, instance=True)
     vq.__aenter__.return_value = vq

@@ -138,7 +138,7 @@ def test_call_queued_behind_another_times_out(any_daemon, pool):
         assert slow.result(DEADLINE).node_id == vq.getinfo().node_id == 1
 
 
-def test_timeout_while_waiting_for_lock(any_shm_daemon, pool):
+def test_call_times_out_if_other_thread_holds_lock(any_shm_daemon, pool):
     with Votequorum.initialize() as vq:
         vq._lock.acquire()
         error = pool.submit(vq.getinfo, timeout=0.01).exception(DEADLINE)
@@ -148,7 +148,7 @@ def test_timeout_while_waiting_for_lock(any_shm_daemon, pool):
 
 
 @pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")
-def test_locked_handle_is_invalid_after_fork(any_shm_daemon):
+def test_forked_child_does_not_deadlock_on_handle(any_shm_daemon):
     """The child raises `BadHandle` instead of waiting for a lock that another thread holds."""
     with Votequorum.initialize() as vq, ThreadPoolExecutor(1) as pool:
         pool.submit(vq._lock.acquire).result()
@@ -221,7 +221,8 @@ def test_blocked_thread_can_be_woken(pool, cause):
 
 
 @pytest.mark.parametrize("failure", [None, PermissionError(errno.EPERM, "seccomp")])
-def test_select_and_dispatch_do_not_need_eventfd(any_shm_daemon, pool, monkeypatch, failure):
+def test_client_works_if_eventfd_is_unavailable(any_shm_daemon, pool, monkeypatch, failure):
+    """`select` and `dispatch` must work if `os.eventfd` is missing or forbidden by seccomp."""
     if failure is None:
         monkeypatch.delattr(os, "eventfd", raising=False)
     else:

@@ -63,7 +63,7 @@ def model_probability(config: ClusterConfig, down: dict[int, float]) -> float:
     return total
 
 
-def test_per_node_probabilities() -> None:
+def test_failure_probability_can_be_set_per_node() -> None:
     nodes = tuple(NodeConfig(nodeid, votes=votes) for nodeid, votes in ((1, 1), (2, 1), (3, 2), (4, 2)))
     config = ClusterConfig(nodes, auto_tie_breaker=TieBreaker.HIGHEST)
     found = availability(config, FailureProbabilities(node=DOWN, nodes={2: 0.3, 4: 0.2}))
@@ -112,7 +112,7 @@ def test_sampled_result_has_an_error_estimate(monkeypatch: pytest.MonkeyPatch) -
     assert abs(found.probability - exact.probability) < 5 * found.error
 
 
-def test_sites_must_cover_all_nodes() -> None:
+def test_node_without_a_site_raises_value_error() -> None:
     with pytest.raises(ValueError, match="one site"):
         availability(ClusterConfig.of(3), FailureProbabilities(), sites=[(1, 2)])
 

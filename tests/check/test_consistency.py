@@ -34,12 +34,12 @@ from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
         (conf(3) + "logging {\n    to_syslog: no\n}\n", []),
     ],
 )
-def test_only_relevant_differences_are_reported(other: str, what: list[str]) -> None:
+def test_relevant_config_differences_are_reported(other: str, what: list[str]) -> None:
     files = {"a": parse_corosync_conf(conf(3)), "b": parse_corosync_conf(other)}
     assert [one.subject for one in differences(files)] == what
 
 
-def test_differing_files_exit_with_status_2(tmp_path: Path) -> None:
+def test_exits_2_if_node_configs_differ(tmp_path: Path) -> None:
     """Files that agree are checked as one configuration. Files that differ exit with status 2."""
     same = [write(tmp_path, conf(3), name) for name in ("a", "b")]
     other = write(tmp_path, conf(4), "c")

@@ -188,7 +188,7 @@ def summary(config: ClusterConfig, device: DeviceKind | None) -> list[object]:
 
 
 @pytest.mark.parametrize("name", MUTATIONS)
-def test_changing_a_quorum_rule_changes_the_report(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_checker_detects_injected_votequorum_bugs(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     change, config, device = MUTATIONS[name]
     before = summary(config, device)
     change(monkeypatch)

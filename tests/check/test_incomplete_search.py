@@ -58,7 +58,8 @@ def test_search_stops_at_split_brain() -> None:
     )
 
 
-def test_unchecked_failure_order_is_inconclusive(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_large_cluster_check_is_marked_incomplete(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Above a node limit, the check does not try failures in different orders."""
     monkeypatch.setattr("votequorum_ipc.check.checker._MAX_NODES_FOR_ORDERING", 4)
     report = check(ClusterConfig.of(5, last_man_standing=True), bounds=Bounds(faults=1, states=20))
     assert verdict(report, "memory").outcome is Reachability.NOT_WITHIN
@@ -70,7 +71,8 @@ def test_search_tries_multiway_partitions() -> None:
     assert Search(successors, [FLAPPING], Bounds()).run().found
 
 
-def test_flapping_is_explained_by_message_order() -> None:
+def test_flapping_quorum_report_explains_the_cause() -> None:
+    """The report must mention that the outcome depends on which node sends its state first."""
     flapping = verdict(check(ClusterConfig.of(3, wait_for_all=True)), "flapping")
     assert flapping.outcome is Reachability.HAPPENS
     assert "sends its state first" in flapping.text

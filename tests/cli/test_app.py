@@ -48,7 +48,7 @@ def call(name: str) -> list[str]:
 
 
 @pytest.mark.parametrize("name", [name for name in ALL if name != "monitor"])
-def test_error_message_when_nothing_listens(name: str) -> None:
+def test_commands_exit_1_if_no_daemon_is_listening(name: str) -> None:
     result = run_cli(*call(name), "--json", "--address", "@nothing-listens-here")
     assert result.returncode == 1
     error = json.loads(result.stdout)["error"]
@@ -235,7 +235,7 @@ def with_command(tmp_path: Path) -> dict[str, str]:
     return {**ENVIRONMENT, "PATH": f"{program.parent}:{os.environ['PATH']}", "HOME": str(tmp_path)}
 
 
-def test_bash_completion(with_command: dict[str, str]) -> None:
+def test_bash_completion_suggests_expected_words(with_command: dict[str, str]) -> None:
     script = (
         f"source {shlex.quote(str(COMPLETIONS / 'votequorum-ipc.bash'))}\n"
         'try() { COMP_WORDS=(votequorum-ipc "$@"); COMP_CWORD=$#; COMPREPLY=()\n'
@@ -249,7 +249,7 @@ def test_bash_completion(with_command: dict[str, str]) -> None:
 
 
 @pytest.mark.skipif(shutil.which("fish") is None, reason="fish is not installed")
-def test_fish_completion(with_command: dict[str, str]) -> None:
+def test_fish_completes_command_line_arguments(with_command: dict[str, str]) -> None:
     script = f"source {shlex.quote(str(COMPLETIONS / 'votequorum-ipc.fish'))}\n"
     script += "\n".join(f'complete -C "votequorum-ipc {words}"; echo' for words in WORDS)
     done = subprocess.run(
@@ -261,7 +261,7 @@ def test_fish_completion(with_command: dict[str, str]) -> None:
 
 
 @pytest.mark.skipif(shutil.which("zsh") is None, reason="zsh is not installed")
-def test_zsh_completion(with_command: dict[str, str], tmp_path: Path) -> None:
+def test_zsh_completes_subcommand_names(with_command: dict[str, str], tmp_path: Path) -> None:
     functions = tmp_path / "functions"
     functions.mkdir()
     shutil.copy(COMPLETIONS / "votequorum-ipc.zsh", functions / "_votequorum-ipc")

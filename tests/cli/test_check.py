@@ -85,7 +85,7 @@ def test_first_line_is_summary(tmp_path: Path) -> None:
     assert bad.startswith("survives any single failure; split brain possible: see below\n")
 
 
-def test_quorum_is_truncated_to_8_bits(tmp_path: Path) -> None:
+def test_quorum_above_255_votes_wraps_around(tmp_path: Path) -> None:
     text = conf(3).replace("nodeid: ", "quorum_votes: 200\n        nodeid: ")
     assert "Expected votes 600: quorum is 45 votes." in run("--no-remedies", write(tmp_path, text)).stdout
 
@@ -214,7 +214,7 @@ def test_last_line_explains_exit_status(
         ("lms", 2, "a single node;", 0),
     ],
 )
-def test_single_node_verdict_depends_on_votes(
+def test_check_fails_single_node_that_needs_qdevice(
     algorithm: str, node_votes: int, summary: str, code: int, tmp_path: Path
 ) -> None:
     device = ("device {", "model: net", "votes: 1", "net {", "host: q", f"algorithm: {algorithm}", "}", "}")
@@ -233,7 +233,7 @@ def test_report_shows_quorum_and_tie_breaker(tmp_path: Path) -> None:
     assert "else the half with node 2." in device
 
 
-def test_unimportable_property_exits_64(tmp_path: Path) -> None:
+def test_exits_64_if_property_module_is_missing(tmp_path: Path) -> None:
     assert run("--property", "nothing:here", write(tmp_path, conf(3))).exit_code == 64
 
 

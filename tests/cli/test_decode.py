@@ -36,7 +36,7 @@ def test_concatenated_messages_are_split():
     ]
 
 
-def test_all_services_are_tried_by_default():
+def test_decode_tries_all_services_by_default():
     result = decode(votequorum.TRACKSTOP.encode().hex())
     assert {line.split()[0] for line in headings(result)} == {"votequorum", "cpg"}
 

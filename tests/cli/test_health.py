@@ -170,7 +170,8 @@ def test_warns_if_quorum_depends_on_device(start_daemon: StartDaemon) -> None:
     assert "quorate with 2 of 2 votes; quorum depends on the quorum device |" in result.stdout
 
 
-async def test_single_node_with_spare_device_vote_is_ok() -> None:
+async def test_one_node_cluster_with_qdevice_is_healthy() -> None:
+    """The node has two votes, so it is quorate even without the vote of the device."""
     config = ClusterConfig(nodes=(NodeConfig(1, 2),), device=DeviceConfig(votes=1))
     async with simulated_cluster(config=config) as cluster:
         cluster.qdevice(1)
@@ -195,7 +196,7 @@ def test_state_is_unknown_if_daemon_is_down() -> None:
     assert (down.returncode, down.stdout) == (2, result.stdout.replace("UNKNOWN", "CRITICAL"))
 
 
-def test_frozen_daemon_is_unknown(start_daemon: StartDaemon) -> None:
+def test_frozen_daemon_gives_exit_status_unknown(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(nodes=(Node(1),)))
     assert votequorum_ipc(daemon, "health").returncode == 0
     with daemon.frozen():
@@ -232,14 +233,14 @@ def test_nagios_range_syntax(text: str, good: list[float], bad: list[float]) -> 
         (["--address", "@leads-to-one-service"], "use a {service} placeholder"),
     ],
 )
-def test_usage_error_is_unknown(words: list[str], why: str) -> None:
+def test_usage_error_exits_with_status_unknown(words: list[str], why: str) -> None:
     result = run_cli("health", *words)
     assert (result.returncode, result.stdout.count("\n")) == (3, 1)
     assert result.stdout.startswith("QUORUM UNKNOWN - ")
     assert why in result.stdout
 
 
-def test_internal_error_is_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_internal_error_exits_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("votequorum_ipc.cli.health.judged", lambda *_, **__: 1 / 0)
     result = CliRunner().invoke(app, ["health", "--address", "@nothing-listens-here-{service}"])
     assert (result.exit_code, result.output) == (3, "QUORUM UNKNOWN - ZeroDivisionError: division by zero\n")

@@ -153,7 +153,7 @@ def test_frozen_daemon_times_out(start_daemon: StartDaemon) -> None:
     assert json.loads(result.stdout)["error"]["code"] == "TIMEOUT"
 
 
-def test_no_event_loop_is_imported(shm_daemon: Daemon) -> None:
+def test_links_command_imports_no_event_loop(shm_daemon: Daemon) -> None:
     script = (
         f"{WATCH_IMPORTS}from votequorum_ipc.cli.app import app\n"
         "app(['links'], standalone_mode=False)\n"
@@ -186,7 +186,7 @@ def test_unknown_values_print_as_question_marks() -> None:
 
 
 @pytest.mark.parametrize("lie", [float("inf"), float("nan"), "12", b"12"])
-async def test_invalid_statistics_are_unknown(lie: float | str | bytes) -> None:
+async def test_invalid_link_statistics_become_none(lie: float | str | bytes) -> None:
     class Lying:
         async def get_all(self, keys: Sequence[str]) -> dict[str, float | str | bytes]:
             return dict.fromkeys(keys, lie)

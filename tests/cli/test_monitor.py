@@ -52,7 +52,7 @@ def reference(daemon: Daemon) -> Iterator[CQuorum]:
 
 
 @pytest.mark.parametrize("as_json", [False, True])
-def test_full_disk_does_not_raise(monkeypatch: pytest.MonkeyPatch, as_json: bool) -> None:
+def test_printing_to_full_disk_does_not_raise(monkeypatch: pytest.MonkeyPatch, as_json: bool) -> None:
     full = Path("/dev/full").open("w")  # noqa: SIM115 - closing it fails
     monkeypatch.setattr(sys, "stdout", full)
     for text in ("one", "another, while the first is still in the buffer"):

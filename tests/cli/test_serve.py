@@ -112,7 +112,7 @@ def test_commands_stop_start_and_partition_nodes(served: Served) -> None:
     assert "votes 2/3, quorum 2" in lines[1]
 
 
-def test_link_and_latency_commands(served: Served, prefix: str) -> None:
+def test_link_commands_change_quorum_and_latency(served: Served, prefix: str) -> None:
     assert quorate(served.run_command("link down 1 2")) == [True, False, True]
     assert quorate(served.run_command("link up 1 2 0")) == [True, True, True]
     assert quorate(served.run_command("link down 1 2")) == [True, False, True]
@@ -239,7 +239,7 @@ def test_votes_changed_by_a_client_are_displayed(tmp_path: Path, prefix: str) ->
         eventually(lambda: "votes 3/" in shown(), otherwise=served.output)
 
 
-async def test_display_is_updated_after_rapid_changes(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_display_keeps_up_with_node_failures(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("votequorum_ipc.cli.serve.display._MIN_REFRESH_INTERVAL", 0.3)
     screen = Screen()
     async with simulated_cluster(nodes=3) as cluster, trio.open_nursery() as nursery:

@@ -286,7 +286,7 @@ def test_address_option_accepts_any_service_name(shm_daemon: Daemon, address: st
     )
 
 
-def test_sibling_sockets_are_found_from_one_path(start_daemon: StartDaemon) -> None:
+def test_votequorum_address_also_locates_cmap(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(filesystem_sockets=True))
     shape = json.loads(run_cli("status", "--json", "--address", str(daemon.socket_path("votequorum"))).stdout)
     (member,) = shape["members"]

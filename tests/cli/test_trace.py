@@ -101,7 +101,7 @@ def test_errors_option_shows_refused_clients(tmp_path):
     assert "getinfo" not in output
 
 
-def test_service_and_client_filters():
+def test_output_is_filtered_by_service_and_client():
     found = replay_json("pacemaker", "--service", "cpg", "--client", "pacemaker-attrd")
     assert {(each["program"], each["service"]) for each in found} == {("pacemaker-attrd", "cpg")}
 
@@ -326,7 +326,7 @@ async def test_tracing_two_servers_is_rejected(shm_daemon):
     assert "different processes" in result.stderr
 
 
-def test_only_selected_services_must_exist(tmp_path, monkeypatch):
+def test_service_filter_works_if_others_are_missing(tmp_path, monkeypatch):
     monkeypatch.setattr(simulation, "NODE_SERVICES", (VotequorumService,))
     with simulated_cluster_in_thread(1) as cluster:
         options = ["--address", cluster.address(1), "--service", "votequorum"]

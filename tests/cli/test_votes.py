@@ -112,7 +112,7 @@ def test_setexpected_error_shows_valid_limit(
     assert votequorum_ipc(cluster3[1], "setexpected", "5").returncode == 0
 
 
-def test_missing_provider_is_reported(start_daemon: StartDaemon) -> None:
+def test_missing_quorum_provider_is_reported(start_daemon: StartDaemon) -> None:
     result = votequorum_ipc(start_daemon(Config(provider=None)), "setexpected", "3")
     assert (result.returncode, result.stdout) == (1, "")
     assert "provider: corosync_votequorum" in result.stderr

@@ -84,7 +84,7 @@ def test_options_determine_quorum_rules(config: ClusterConfig, rules: dict[str, 
         (ClusterConfig.of(4, device=DeviceConfig(votes=1)), 0, 4),
     ],
 )
-def test_initial_expected_votes(config: ClusterConfig, tracked: int, expected: int) -> None:
+def test_initial_expected_votes_depend_on_config(config: ClusterConfig, tracked: int, expected: int) -> None:
     assert effective_rules(config).initial_expected_votes(tracked) == expected
 
 
@@ -106,5 +106,7 @@ def test_initial_expected_votes(config: ClusterConfig, tracked: int, expected: i
         (True, "", TieBreaker.NONE),
     ],
 )
-def test_parse_tie_breaker(enabled: bool, node: str | None, meaning: TieBreaker | tuple[int, ...]) -> None:
+def test_tie_breaker_node_setting_is_parsed(
+    enabled: bool, node: str | None, meaning: TieBreaker | tuple[int, ...]
+) -> None:
     assert parse_tie_breaker(enabled, node) == meaning

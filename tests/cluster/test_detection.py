@@ -87,7 +87,8 @@ def test_long_partition_forms_new_ring():
     assert (cluster.node(1).ring_id.seq, cluster.node(1).members) == (before.seq + 4, (1, 2, 3))
 
 
-def test_multicast_waits_for_new_ring():
+def test_undetected_dead_node_delays_vote_change():
+    """While a dead node is still a member, a multicast does not reach the other nodes."""
     cluster = three()
     cluster.kill(3)
     assert send_request(cluster, 1, SetVotes(1, 2)).error is CsErrorCode.OK
@@ -127,7 +128,7 @@ def test_resumed_node_reports_stale_quorum():
     assert quorate(cluster) == {2, 3}
 
 
-def test_device_timeout_fires_on_resume():
+def test_device_expires_during_long_node_pause():
     cluster = three(detection_delay=False, device=DeviceConfig(votes=1))
     live_device(cluster, 1)
     cluster.pause(1)

@@ -57,7 +57,7 @@ def test_setvotes_reaches_peers_after_a_delay() -> None:
     assert (info(cluster, 1, 2).node_votes, info(cluster, 2, 2).node_votes) == (2, 2)
 
 
-def test_registration_completes_after_disconnect() -> None:
+def test_device_is_registered_despite_disconnect() -> None:
     """The registration still takes effect, and no response is sent."""
     cluster = started(DEVICE, Latency(seed=1))
     conn = client(cluster)
@@ -104,7 +104,7 @@ def test_node_rejoins_if_restarted_during_shutdown() -> None:
     assert info(cluster, 1, 3).node_state == NodeState.MEMBER
 
 
-def test_quorum_changes_after_synchronization() -> None:
+def test_quorum_loss_waits_for_membership_sync() -> None:
     """Synchronization ends only when the delayed multicasts have been delivered."""
     cluster = started(ClusterConfig.of(3), Latency(seed=1))
     cluster.partition({1}, {2, 3})
@@ -115,7 +115,7 @@ def test_quorum_changes_after_synchronization() -> None:
     assert not cluster.node(1).quorate
 
 
-def test_survivors_agree_on_last_message() -> None:
+def test_nodes_agree_on_votes_if_sender_crashes() -> None:
     """If only some survivors got a dead node's message, their databases would differ permanently."""
     seen = set()
     for seed in range(30):
@@ -130,7 +130,7 @@ def test_survivors_agree_on_last_message() -> None:
     assert seen == {1, 3}
 
 
-def test_deepcopy_behaves_like_original() -> None:
+def test_deep_copy_of_cluster_gives_the_same_results() -> None:
     cluster = started(DEVICE, Latency(seed=5))
     cluster.request(client(cluster, 1), SetVotes(2, 3))
     cluster.partition({1}, {2, 3})

@@ -100,7 +100,7 @@ def test_poll_adds_vote_on_own_node_only() -> None:
     assert (info(cluster, 1).total_votes, info(cluster, 2).total_votes) == (3, 2)
 
 
-def test_device_still_counts_after_config_removal() -> None:
+def test_removed_device_still_affects_quorum() -> None:
     """On the node where it votes, the removed device still counts as a third member."""
     cluster = pair()
     live_device(cluster, 1)
@@ -137,7 +137,7 @@ def test_silent_device_vote_expires() -> None:
     assert quorate(cluster) == set()
 
 
-def test_poll_restarts_timeout() -> None:
+def test_poll_resets_device_timeout() -> None:
     cluster = pair()
     conn = live_device(cluster, 1)
     cluster.advance(7)
@@ -190,7 +190,8 @@ def test_unregister_clears_vote_and_name() -> None:
     assert cluster.next_deadline() is None
 
 
-def test_name_is_kept_while_peer_has_device() -> None:
+def test_device_name_stays_if_one_node_unregisters() -> None:
+    """The device name is kept because the other node still has the device registered."""
     cluster = pair()
     register(cluster, 1)
     register(cluster, 2)
@@ -198,7 +199,7 @@ def test_name_is_kept_while_peer_has_device() -> None:
     assert info(cluster, 1).qdevice_name == DEVICE
 
 
-def test_rename_reaches_all_nodes() -> None:
+def test_new_device_name_reaches_all_nodes() -> None:
     cluster = pair()
     register(cluster, 1)
     assert error(cluster, 1, QdeviceUpdate(DEVICE, "new")) is CsErrorCode.OK
@@ -250,7 +251,8 @@ def test_master_wins_flag_requires_device_vote() -> None:
     assert quorate(cluster) == set()
 
 
-def test_sync_waits_for_poll() -> None:
+def test_quorum_event_waits_for_device_to_poll() -> None:
+    """After a membership change, synchronization does not end until the device polls."""
     cluster = pair()
     conn = live_device(cluster, 1)
     client = tracker(cluster, 1, context=5)
@@ -264,7 +266,7 @@ def test_sync_waits_for_poll() -> None:
     assert not cluster.is_synchronising(1)
 
 
-def test_sync_delays_whole_partition() -> None:
+def test_wait_for_device_delays_quorum_on_other_node() -> None:
     cluster = cluster_of(3, device=ONE_VOTE)
     live_device(cluster, 1)
     client = tracker(cluster, 2)
@@ -286,7 +288,7 @@ def test_device_is_dead_after_sync_timeout() -> None:
     assert InfoFlags.QDEVICE_ALIVE not in info(cluster, 1).flags
 
 
-def test_sync_ignores_unpolled_device() -> None:
+def test_sync_skips_device_that_never_polled() -> None:
     cluster = pair()
     register(cluster, 1)
     cluster.kill(2)
@@ -311,7 +313,8 @@ def test_sync_ends_when_node_with_device_dies() -> None:
     assert not cluster.is_synchronising(2)
 
 
-def test_getquorate_waits_for_sync() -> None:
+def test_getquorate_waits_for_device_to_poll() -> None:
+    """After a membership change, the response is delayed until synchronization ends."""
     cluster = pair()
     conn = live_device(cluster, 1)
     client = cluster.connect(1, ServiceKind.QUORUM)
@@ -320,7 +323,7 @@ def test_getquorate_waits_for_sync() -> None:
     assert sent_to(client, poll(cluster, conn)) == [Response(GetQuorate(), value=True)]
 
 
-def test_disconnect_drops_pending_response() -> None:
+def test_disconnected_client_gets_no_late_response() -> None:
     cluster = pair()
     conn = live_device(cluster, 1)
     client = cluster.connect(1, ServiceKind.QUORUM)
@@ -346,16 +349,16 @@ def device_votes(cluster: Cluster) -> list[int]:
     return [info(cluster, nodeid).qdevice_votes for nodeid in cluster.nodes]
 
 
-def test_merge_keeps_higher_device_vote_count() -> None:
+def test_higher_device_votes_win_when_nodes_rejoin() -> None:
     assert device_votes(split_and_set(1, to=2)) == [2, 2, 2, 2, 2]
 
 
-def test_merge_can_undo_decrease_of_device_votes() -> None:
+def test_rejoining_node_restores_old_device_votes() -> None:
     """Node 3 speaks first, so node 1 is quorate when its own message arrives."""
     assert device_votes(split_and_set(2, to=1)) == [2, 2, 2, 2, 2]
 
 
-def test_device_votes_decrease_only_if_inquorate() -> None:
+def test_only_inquorate_node_adopts_lower_device_votes() -> None:
     """The device's votes decrease only on an inquorate node that hears from a quorate node.
 
     Node 1 announces the old, higher votes, and quorate nodes always accept an increase.

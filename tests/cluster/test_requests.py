@@ -62,7 +62,7 @@ def quorum_client(cluster: Cluster, nodeid: int, model: int) -> Conn:
 # -- getinfo, setexpected, setvotes ----------------------------------------------------------------------
 
 
-def test_getinfo_fields() -> None:
+def test_getinfo_returns_node_state_and_votes() -> None:
     assert info(cluster_of(3), 2, of=3) == NodeInfo(
         node_id=3,
         node_state=MEMBER,
@@ -178,7 +178,7 @@ def test_votequorum_rejects_unknown_request(request_: Request) -> None:
 
 
 @pytest.mark.parametrize("flags", [TrackFlags.CURRENT, TrackFlags.CHANGES])
-def test_trackstart_sends_state_first(flags: TrackFlags) -> None:
+def test_trackstart_events_precede_its_response(flags: TrackFlags) -> None:
     """The current state precedes the response."""
     cluster = cluster_of(1)
     conn = cluster.connect(1, ServiceKind.VOTEQUORUM)
@@ -224,7 +224,7 @@ def test_trackstop_without_trackstart_fails() -> None:
     assert error(cluster_of(1), 1, TrackStop()) is CsErrorCode.NOT_EXIST
 
 
-def test_nodelist_event_precedes_quorum() -> None:
+def test_nodelist_event_is_sent_before_quorum_event() -> None:
     """The quorum notification is sent even if the quorum state is unchanged."""
     cluster = cluster_of(3)
     client = tracker(cluster, 1, context=7)
@@ -234,7 +234,7 @@ def test_nodelist_event_precedes_quorum() -> None:
     ]
 
 
-def test_node_order_in_notification() -> None:
+def test_node_list_is_in_corosync_insertion_order() -> None:
     """A node with a higher id than all known nodes is inserted before the last entry."""
     cluster = cluster_of(4)
     assert [node.nodeid for node in cluster.node(1).votequorum.db.states()] == [2, 3, 4, 1]
@@ -247,7 +247,8 @@ def test_newest_tracker_is_notified_first() -> None:
     assert [conn for conn, _ in cluster.kill(2)] == [second, first, second, first]
 
 
-def test_event_order_across_services() -> None:
+def test_nodelist_events_come_before_quorum_events() -> None:
+    """The order holds across the quorum and votequorum services."""
     cluster = cluster_of(3)
     votes, model1 = tracker(cluster, 1), quorum_client(cluster, 1, model=1)
     assert [(conn, type(event)) for conn, event in cluster.kill(3)] == [
@@ -261,7 +262,7 @@ def test_event_order_across_services() -> None:
 # -- the quorum service ----------------------------------------------------------------------------------
 
 
-def test_getquorate() -> None:
+def test_getquorate_is_false_after_majority_dies() -> None:
     cluster = cluster_of(3)
     conn = cluster.connect(3, ServiceKind.QUORUM)
     assert response_to(cluster.request(conn, GetQuorate()), conn).value is True
@@ -389,7 +390,7 @@ def test_no_events_after_disconnect() -> None:
 # -- rings -----------------------------------------------------------------------------------------------
 
 
-def test_first_ring_id() -> None:
+def test_first_ring_id_has_own_nodeid_and_seq_5() -> None:
     cluster = Cluster(ClusterConfig.of(3))
     cluster.up(2)
     assert cluster.node(2).ring_id == RingId(2, 5)
@@ -421,7 +422,7 @@ def test_unchanged_partition_keeps_ring_id() -> None:
     assert cluster.node(1).ring_id == before
 
 
-def test_token_loss_forms_new_ring() -> None:
+def test_token_loss_changes_ring_id_but_not_members() -> None:
     cluster = cluster_of(3)
     cluster.reform(2)
     assert (cluster.node(1).ring_id, cluster.node(1).members) == (RingId(1, 13), (1, 2, 3))
@@ -445,7 +446,7 @@ def test_node_cannot_be_in_two_partitions() -> None:
         cluster_of(3).partition({1, 2}, {2, 3})
 
 
-def test_unconfigured_node_is_rejected() -> None:
+def test_starting_unconfigured_node_raises() -> None:
     with pytest.raises(ValueError, match="no such node: 4, 9"):
         cluster_of(3).up(9, 4)
 
@@ -471,7 +472,7 @@ def runtime(cluster: Cluster, nodeid: int) -> dict[str, RuntimeValue]:
     return {key.removeprefix(prefix): value for key, value in cluster.node(nodeid).runtime.items()}
 
 
-def test_default_runtime_cmap_keys() -> None:
+def test_runtime_cmap_keys_have_expected_defaults() -> None:
     assert runtime(cluster_of(3), 2) == {
         "this_node_id": RuntimeValue(ValueType.UINT32, 2),
         "ev_barrier": RuntimeValue(ValueType.UINT32, 3),

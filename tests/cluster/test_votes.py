@@ -149,7 +149,7 @@ def test_late_joiner_is_exempt_from_wait_for_all() -> None:
     assert quorate(cluster) == {1, 2, 3, 4}
 
 
-def test_cancel_wait_for_all() -> None:
+def test_cancelling_wait_for_all_grants_quorum() -> None:
     """Canceling on one node affects the whole partition."""
     cluster = Cluster(ClusterConfig.of(3, wait_for_all=True))
     cluster.up(1, 2)
@@ -326,7 +326,7 @@ def test_expected_votes_are_stored_on_disk() -> None:
 
 
 @pytest.mark.parametrize(("tracking", "expected", "quorum"), [(False, 3, 2), (True, 5, 3)])
-def test_stored_expected_votes_cannot_be_lowered(tracking: bool, expected: int, quorum: int) -> None:
+def test_expected_votes_tracking_prevents_decrease(tracking: bool, expected: int, quorum: int) -> None:
     """With expected_votes_tracking, setexpected succeeds but cannot go below the stored value."""
     cluster = cluster_of(5, expected_votes_tracking=tracking)
     cluster.kill(4, 5)

@@ -82,7 +82,7 @@ async def assert_raises(error: type[Exception], call: Any) -> None:
 # --- votequorum ---
 
 
-async def test_getinfo(cluster: SimulatedCluster) -> None:
+async def test_getinfo_returns_votes_and_node_state(cluster: SimulatedCluster) -> None:
     vq = await cluster.connect(1)
     info = await vq.getinfo()
     assert (info.node_id, info.node_state, info.node_votes) == (1, MEMBER, 1)
@@ -105,7 +105,7 @@ async def test_vote_changes_are_visible_on_other_nodes(cluster: SimulatedCluster
     await assert_raises(InvalidParam, one.setexpected(1))
 
 
-async def test_trackstart_and_trackstop(cluster: SimulatedCluster) -> None:
+async def test_events_arrive_only_while_tracking(cluster: SimulatedCluster) -> None:
     vq = await cluster.connect(1)
     await assert_raises(NotExist, vq.trackstop())
     await vq.trackstart(context=7)
@@ -375,7 +375,7 @@ async def test_concurrent_clusters_are_independent(transport: TransportName) -> 
     assert votes == [2, 3, 4, 2, 2, 4, 2, 3, 4, 2]
 
 
-async def test_exception_is_not_wrapped_in_a_group(transport: TransportName) -> None:
+async def test_simulator_does_not_raise_exception_group(transport: TransportName) -> None:
     with pytest.raises(ZeroDivisionError):
         async with simulated_cluster(2, transport=transport):
             raise ZeroDivisionError

@@ -107,9 +107,10 @@ CORRUPTIONS: dict[str, Callable[[HostileClient], Any]] = {
 
 
 @pytest.mark.parametrize("corruption", CORRUPTIONS)
-async def test_corrupt_ring_drops_only_its_client(
+async def test_client_that_corrupts_shm_is_disconnected(
     good_client: Votequorum, hostile: HostileClient, corruption: str
 ) -> None:
+    """The server keeps serving other clients."""
     await assert_served(good_client)
     CORRUPTIONS[corruption](hostile)
     hostile.send_notification_bytes()
@@ -141,7 +142,7 @@ HARMLESS_CHANGES: dict[str, Callable[[HostileClient], Any]] = {
 
 
 @pytest.mark.parametrize("change", HARMLESS_CHANGES)
-async def test_server_tolerates_corrupt_ring_metadata(
+async def test_server_tolerates_bad_ring_buffer_metadata(
     good_client: Votequorum, hostile: HostileClient, change: str
 ) -> None:
     """The client is still served after tampering that does not affect the messages themselves."""
@@ -180,7 +181,7 @@ async def test_all_requests_are_served_after_one_wakeup(
         responses.close()
 
 
-async def test_response_is_retried_if_ring_is_full(hostile: HostileClient, good_client: Votequorum) -> None:
+async def test_server_retries_if_ring_buffer_is_full(hostile: HostileClient, good_client: Votequorum) -> None:
     """The server isn't notified when the response ring has space again, so it has to retry periodically."""
     ring = Ring.open(hostile.response.request, 8192)
     responses = Ring.open(hostile.response.response, 8192)
@@ -198,7 +199,7 @@ async def test_response_is_retried_if_ring_is_full(hostile: HostileClient, good_
         responses.close()
 
 
-async def test_truncated_event_ring_drops_client(
+async def test_client_truncating_event_buffer_is_dropped(
     cluster: SimulatedCluster, good_client: Votequorum, hostile: HostileClient
 ) -> None:
     """Other clients still receive the event."""
@@ -376,7 +377,7 @@ async def test_missing_event_socket_drops_client(sockets: SimulatedCluster) -> N
     hostile.close()
 
 
-async def test_redirected_event_socket_drops_client(
+async def test_client_is_dropped_if_it_redirects_its_socket(
     sockets: SimulatedCluster,
 ) -> None:
     """The client connects its event socket elsewhere while an event is unread.
@@ -470,7 +471,7 @@ async def _send_all(service: str, transport: TransportName, sent: list[bytes]) -
     data=st.binary(max_size=200),
     way=st.sampled_from(["request", "response", "event"]),
 )
-def test_fuzzed_ring_affects_only_its_client(
+def test_corrupt_ring_buffer_spares_other_clients(
     header: list[tuple[int, int]], fields: dict[str, int], data: bytes, way: str
 ) -> None:
     trio.run(_corrupt_rings, header, fields, data, way)
@@ -527,7 +528,7 @@ def unread(sock: socket.socket) -> int:
     return int(struct.unpack("i", fcntl.ioctl(sock, termios.TIOCOUTQ, bytes(4)))[0])
 
 
-async def test_late_wakeup_byte_is_consumed(hostile: HostileClient) -> None:
+async def test_server_reads_late_notification_byte(hostile: HostileClient) -> None:
     """The server handles both requests on the first notification byte, so the second byte arrives late."""
     ring = Ring.open(hostile.response.request, hostile.response.max_msg_size)
     assert ring.write(GETINFO)

@@ -137,7 +137,7 @@ async def test_statistics_reflect_link_quality(cluster: SimulatedCluster) -> Non
     assert (other["latency_ave"], other["tx_ping_packets"], other["rx_pong_packets"]) == (200, 100, 100)
 
 
-async def test_restart_resets_only_own_counters(
+async def test_restart_resets_link_stats_on_that_node_only(
     cluster: SimulatedCluster,
 ) -> None:
     cluster.advance(60)
@@ -150,7 +150,7 @@ async def test_restart_resets_only_own_counters(
         assert await stats.get("stats.srp.operational_token_lost") == 1
 
 
-async def test_set_and_clear_statistics(cluster: SimulatedCluster) -> None:
+async def test_simulated_stats_can_be_set_and_cleared(cluster: SimulatedCluster) -> None:
     async with await Cmap.initialize(map="stats", address=cluster.address(1)) as stats:
         number = await stats.track_add("stats.srp.mcast_retx", TrackType.MODIFY)
         cluster.set_statistic(1, "stats.srp.mcast_retx", 7)
@@ -209,7 +209,7 @@ async def test_cfg_reload_applies_only_valid_config(
         assert await cmap.get("config.reload_in_progress") == 0
 
 
-async def test_cfg_kill_node(cluster: SimulatedCluster) -> None:
+async def test_cfg_kill_node_removes_node_from_cluster(cluster: SimulatedCluster) -> None:
     async with contextlib.AsyncExitStack() as stack:
         cfg = await stack.enter_async_context(await Cfg.initialize(address=cluster.address(1)))
         await cfg.kill_node(3, "for a test")
@@ -218,7 +218,7 @@ async def test_cfg_kill_node(cluster: SimulatedCluster) -> None:
         assert cluster.model.partitions() == [(2,)]
 
 
-async def test_cfg_shutdown_timeout(
+async def test_cfg_shutdown_request_expires_after_5_seconds(
     cluster: SimulatedCluster,
 ) -> None:
     """An unanswered shutdown request is canceled after five seconds of virtual time."""

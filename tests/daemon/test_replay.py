@@ -92,5 +92,5 @@ class Replay:
 
 
 @pytest.mark.parametrize("name", names())
-def test_replay_matches_corosync(name: str) -> None:
+def test_simulator_responds_like_recorded_corosync(name: str) -> None:
     assert not trio.run(Replay(name).differences)

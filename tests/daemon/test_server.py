@@ -80,7 +80,7 @@ def echo(server: Server) -> Echo:
     return service
 
 
-async def test_echo_various_message_sizes(echo: Echo, transport: TransportName) -> None:
+async def test_small_and_large_requests_are_echoed(echo: Echo, transport: TransportName) -> None:
     async with await connect("echo", address=ADDRESS, max_msg_size=100_000) as connection:
         assert connection.transport == transport
         for size in (24, 25, 4095, 8192, 8193, 50_000, 100_000, 24):
@@ -103,7 +103,7 @@ async def test_max_msg_size_is_clamped(echo: Echo, asked: int, granted: int) -> 
         assert connection.max_msg_size == granted
 
 
-async def test_client_credentials(echo: Echo) -> None:
+async def test_server_knows_client_pid_uid_and_gid(echo: Echo) -> None:
     async with await connect("echo", address=ADDRESS) as connection:
         assert connection.server_pid == os.getpid()
         (client,) = echo.clients
@@ -192,7 +192,7 @@ async def test_invalid_requests_are_rejected(server: Server) -> None:
             assert await connection.request(request) == refusal
 
 
-async def test_events_are_not_lost_if_ring_is_full() -> None:
+async def test_full_ring_buffer_does_not_lose_events() -> None:
     """The events that don't fit into the ring are sent later, in order."""
     events = [message(8000, number) for number in range(100)]
     service = Echo()
@@ -220,7 +220,7 @@ async def test_connect_before_ready_raises_try_again(server: Server, echo: Echo)
         pass
 
 
-async def test_connection_limit(server: Server, echo: Echo) -> None:
+async def test_client_over_connection_limit_is_refused(server: Server, echo: Echo) -> None:
     server.admission.connections = limits.MAX_CONNECTIONS
     with pytest.raises(Library, match="descriptors"):
         await connect("echo", address=ADDRESS)
@@ -273,7 +273,7 @@ async def test_address_in_use_raises_busy(server: Server, tmp_path: Path) -> Non
             pass
 
 
-async def test_regular_file_is_not_replaced(server: Server, tmp_path: Path) -> None:
+async def test_listen_does_not_overwrite_regular_file(server: Server, tmp_path: Path) -> None:
     (tmp_path / "echo").write_text("precious")
     with pytest.raises(Busy):
         server.listen(Echo(), tmp_path / "echo")

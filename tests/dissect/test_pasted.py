@@ -148,7 +148,7 @@ def test_xxd_with_collapsed_spaces_is_parsed(data):
     assert [found.data for found in pasted(collapsed(xxd(data)))] == [data]
 
 
-def test_times_and_mac_addresses_are_ignored():
+def test_hex_parser_skips_times_and_mac_addresses():
     text = f"12:30:00\n02:42:ac:11:00:02\n{SETVOTES.hex(':')}\n"
     assert [found.data for found in pasted(text)] == [SETVOTES]
 
@@ -198,7 +198,7 @@ def test_strace_output_is_parsed():
         pytest.param("{:06x} {}", "{:06x}", id="od -A x -t x1"),
     ],
 )
-def test_trailing_repeat_marker_is_expanded(form, size):
+def test_hexdump_asterisk_expands_to_repeated_rows(form, size):
     data = REQUEST[:32] + bytes(288)
     rows = [form.format(start, data[start:][:16].hex(" ")) for start in (0, 16, 32)]
     assert [found.data for found in pasted("\n".join([*rows, "*", size.format(320)]))] == [data]
@@ -253,7 +253,7 @@ def test_consecutive_dumps_are_parsed_separately():
     assert [found.data for found in pasted(HEXDUMP + HEXDUMP)] == [REQUEST, REQUEST]
 
 
-def test_repeat_expansion_is_bounded():
+def test_hexdump_asterisk_expands_to_limited_size():
     found = pasted("00000000  01 02 03 04 05 06 07 08\n*\nffffffffff  01 02\n")
     assert sum(len(each.data) for each in found) < MAX_BYTES
 

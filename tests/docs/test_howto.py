@@ -154,7 +154,7 @@ def test_script_without_corosync_exits_1(host: Host) -> None:
     assert done.returncode == 1
 
 
-def test_script_prints_quorate(served: Served) -> None:
+def test_example_script_reports_quorum(served: Served) -> None:
     done = run(served.host, sys.executable, "-c", block("check-in-a-script"))
     assert (done.stdout, done.stderr, done.returncode) == ("quorate\n", "", 0)
 
@@ -243,7 +243,7 @@ def test_leader_election_example(served: Served) -> None:
         assert second.readline() == "I lead\n"
 
 
-def test_shared_value_example(served: Served) -> None:
+def test_cpg_example_shares_value_with_new_members(served: Served) -> None:
     """Members that join later must receive the current value."""
     share = re.findall(r"```python\n(.*?)```", (HOWTO / "groups.md").read_text(), re.DOTALL)[1]
     with contextlib.ExitStack() as stack:

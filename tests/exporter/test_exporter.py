@@ -250,7 +250,8 @@ async def test_textfile_removed_on_signal(tmp_path: Path, number: signal.Signals
     assert not path.exists()
 
 
-def test_sighup_ignored_without_terminal() -> None:
+def test_background_exporter_ignores_sighup() -> None:
+    """An exporter that has no terminal keeps serving metrics after SIGHUP."""
     words = ("exporter", "--listen", "127.0.0.1:0", "--address", "@nothing-here-{service}")
     with start(*words, stdout=subprocess.PIPE) as process:
         assert process.stdout

@@ -54,7 +54,7 @@ def test_generated_requests_have_long_lists():
         c.Struct("n" / c.Byte, "items" / c.Byte[c.this.n]),
     ],
 )
-def test_long_values_fit_their_field(field):
+def test_generated_values_fit_size_limited_fields(field):
     for value in sample(values_of(field), 60):
         field.build(value)
 
@@ -66,7 +66,7 @@ def test_generated_faults_are_mostly_distinct():
     assert len(set(faults)) > 0.6 * len(faults)
 
 
-def test_request_without_id_can_be_fuzzed():
+def test_request_type_without_an_id_is_generated():
     serial = wire.ServiceMessages("serial")
     serial.request("ask", None, "n" / c.Int64un)
     stop = serial.request("stop", None, c.Const(b"stop"))
@@ -76,7 +76,7 @@ def test_request_without_id_can_be_fuzzed():
 
 
 @pytest.mark.parametrize("container", [list, tuple])
-def test_long_list_prints_in_full(container):
+def test_long_counterexample_is_printed_in_full(container):
     """A counterexample must be complete, so that it can be pasted into `@example`."""
     frame = Frame("quorum", "notification event", {"view_list": container(range(1025))})
     assert eval(pretty(frame)) == frame

@@ -52,7 +52,8 @@ LOCK = Target(
 
 
 @pytest.mark.parametrize("guided", [True, False])
-def test_bug_is_found_only_with_coverage(tmp_path: Path, guided: bool) -> None:
+def test_coverage_guidance_finds_hard_to_reach_bug(tmp_path: Path, guided: bool) -> None:
+    """The same number of cases without coverage guidance does not find the bug."""
     report = fuzz(LOCK, minutes=1, cases=1000, first_seed=1, directory=tmp_path, guided=guided)
     assert len(report.failures) == guided
     assert (tmp_path / "lock" / "guided").exists() == guided
@@ -80,7 +81,9 @@ def test_guided_fuzzing_raises_without_coverage(tmp_path: Path) -> None:
         )
 
 
-def test_guided_option_requires_coverage(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
+def test_guided_fuzzing_needs_instrumented_corosync(
+    capsys: pytest.CaptureFixture[str], tmp_path: Path
+) -> None:
     with pytest.raises(SystemExit) as exit_:
         command.main(["client", "--guided", "--corpus", str(tmp_path)])
     assert exit_.value.code == command.USAGE

@@ -179,7 +179,7 @@ FATAL_CORRUPTIONS: dict[str, Callable[[HostileClient], Any]] = {
 
 
 @pytest.mark.parametrize("lie", FATAL_CORRUPTIONS)
-async def test_corrupt_ring_crashes_corosync(start_daemon: StartDaemon, lie: str) -> None:
+async def test_corrupt_ring_buffer_crashes_corosync(start_daemon: StartDaemon, lie: str) -> None:
     daemon = start_daemon(Config())
     with daemon.namespace():
         hostile = HostileClient(await set_up("votequorum", 8192, None))

@@ -57,7 +57,7 @@ def _of_one_message(layout: Layout) -> Any:
     return replace(target, cases=almost_valid(frames_of("votequorum", layout)))
 
 
-def test_ring_fuzzer_finds_miscalculated_capacity(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_fuzzer_finds_ring_buffer_capacity_bug(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ring_module, "_MARGIN", ring_module._MARGIN - 4)
     monkeypatch.setattr(ring, "TARGETS", [replace(ring.TARGETS[0], cases=ring_scripts())])
     assert isinstance(failure_of(ring, seed=7), AssertionError | MessageError)
@@ -119,7 +119,9 @@ def test_client_fuzzer_finds_unexpected_exception(monkeypatch: pytest.MonkeyPatc
     assert "error: unpack_from requires" in str(bursts_of_nodelists(monkeypatch, unchecked))
 
 
-def test_client_fuzzer_finds_unchecked_count(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_client_fuzzer_finds_huge_allocation(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The injected bug is a decoder that trusts the node count of a nodelist event."""
+
     def believing(data: bytes) -> Any:
         return bytes(min(int.from_bytes(data[48:52], sys.byteorder), 1 << 24))
 
@@ -232,7 +234,7 @@ def test_decode_time_is_linear(layout: Layout) -> None:
 
 
 @of_any_length
-def test_decode_memory_is_linear(layout: Layout) -> None:
+def test_decoding_memory_is_linear_in_message_size(layout: Layout) -> None:
     held = {size: peak_memory(layout, message(layout, size)) for size in (30, 60, 120)}
     assert held[120] - held[60] <= 2 * (held[60] - held[30]) + 100
 

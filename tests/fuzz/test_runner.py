@@ -114,7 +114,7 @@ def test_report_has_number_of_cases(tmp_path: Path) -> None:
     assert report.rate > 0
 
 
-def test_report_includes_session_summary(tmp_path: Path) -> None:
+def test_fuzz_report_includes_summary_from_target(tmp_path: Path) -> None:
     report = fuzz(target(Measuring), minutes=1, cases=100, directory=tmp_path)
     assert report.summary.startswith("the largest was ")
     assert report.summary != "the largest was 0"
@@ -153,7 +153,7 @@ def test_fuzzing_continues_after_failure(tmp_path: Path) -> None:
     assert text.startswith("# from now on 1000 is known\n")
 
 
-def test_replay_includes_known_failures(tmp_path: Path) -> None:
+def test_replay_does_not_skip_known_failures(tmp_path: Path) -> None:
     report = fuzz(target(Learning), minutes=1, cases=100, directory=tmp_path)
     session = Learning()
     session.known.update(range(10_001))
@@ -243,7 +243,7 @@ def test_deadline_interrupts_failure_analysis(tmp_path: Path, deadline: clock.De
     assert replay(target(Bounded), name, tmp_path).error is not None
 
 
-def test_deadline_interrupts_session_start(tmp_path: Path) -> None:
+def test_time_limit_stops_fuzzer_if_setup_hangs(tmp_path: Path) -> None:
     def start() -> Any:
         while True:
             time.sleep(0.01)
@@ -252,9 +252,11 @@ def test_deadline_interrupts_session_start(tmp_path: Path) -> None:
     assert (report.cases, report.failures) == (0, [])
 
 
-def test_suppressed_timeout_is_raised_again(
+def test_time_limit_stops_case_that_catches_timeout(
     tmp_path: Path, deadline: clock.Deadline, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """If a case suppresses `OutOfTime`, a second alarm raises it again."""
+
     class Deaf(Passing):
         def check(self, case: int) -> None:
             with contextlib.suppress(clock.OutOfTime):
@@ -359,7 +361,8 @@ def test_fuzzer_crash_is_reported_by_next_run(tmp_path: Path) -> None:
     assert int(text.rpartition("CASE = ")[2]) >= 1000
 
 
-def test_concurrent_run_is_not_reported_as_crash(tmp_path: Path) -> None:
+def test_other_fuzzer_process_is_not_seen_as_crash(tmp_path: Path) -> None:
+    """The in-progress file of another fuzz run only counts as a crash once that process has exited."""
     directory = tmp_path / "numbers"
     directory.mkdir()
     with subprocess.Popen([sys.executable, "-c", "input()"], stdin=subprocess.PIPE) as other:
@@ -490,7 +493,7 @@ def test_missing_corosync_exits_64(monkeypatch: pytest.MonkeyPatch) -> None:
     assert "corosync-shm needs a real corosync; run tools/install-test-deps as root" in result.stderr
 
 
-def test_address_option_prints_warning(tmp_path: Path) -> None:
+def test_fuzzing_an_existing_daemon_prints_warning(tmp_path: Path) -> None:
     with simulator_process("shm", tmp_path) as daemon:
         result = run("--address", daemon.address, "--cases", "1", "--corpus", str(tmp_path))
     assert result.exit_code == 0
@@ -499,7 +502,7 @@ def test_address_option_prints_warning(tmp_path: Path) -> None:
     )
 
 
-def test_unreachable_address_exits_64() -> None:
+def test_fuzzer_exits_64_if_server_is_unreachable() -> None:
     result = run("--address", "@nobody-{service}")
     assert (result.exit_code, "nothing is listening at @nobody-" in result.stderr) == (64, True)
 
@@ -525,7 +528,7 @@ def check(case: Number) -> None:
 """
 
 
-def test_custom_target_from_file(tmp_path: Path) -> None:
+def test_fuzz_target_can_be_loaded_from_file(tmp_path: Path) -> None:
     own = tmp_path / "my_target.py"
     own.write_text(OWN_TARGET)
     arguments = (str(own), "--corpus", str(tmp_path))

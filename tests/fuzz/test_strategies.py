@@ -159,7 +159,7 @@ def test_select_by_message_name() -> None:
     assert {str(layout) for _, layout in layouts(messages=["getinfo response"])} == {"getinfo response"}
 
 
-def test_filters_accept_a_single_string() -> None:
+def test_service_filter_accepts_a_single_name() -> None:
     assert {service.name for service, _ in layouts(services="votequorum")} == {"votequorum"}
     quick = settings(phases=[Phase.generate], database=None)
     assert find(calls(services="votequorum", methods="getinfo"), bool, settings=quick).method == "getinfo"
@@ -191,7 +191,7 @@ def test_filters_accept_a_single_string() -> None:
         ),
     ],
 )
-def test_unknown_name_has_suggestions(draw: Callable[[], Any], complaint: str) -> None:
+def test_misspelled_name_error_lists_close_matches(draw: Callable[[], Any], complaint: str) -> None:
     with pytest.raises(ValueError, match=complaint):
         draw()
 
@@ -222,7 +222,7 @@ def test_ring_operations_shrink_to_one_large_write() -> None:
     assert large == [script.steps[-1]]
 
 
-def test_ring_payload_has_no_repeated_words() -> None:
+def test_ring_buffer_test_data_does_not_repeat() -> None:
     data = Write(size=4096, fill=7).data
     words = [data[index : index + 4] for index in range(0, len(data), 4)]
     assert len(set(words)) == len(words)
@@ -275,7 +275,7 @@ def test_client_steps_can_be_limited_to_valid_ones(steps: tuple[Step, ...]) -> N
 
 @given(server_scripts(damage=False))
 @many
-def test_server_can_be_limited_to_valid_framing(script: ServerScript) -> None:
+def test_fuzz_server_can_send_only_well_framed_data(script: ServerScript) -> None:
     """With `damage=False`, messages have the right size and are not late, repeated or reordered."""
     assert (script.paths, script.cut) == (ServerScript().paths, None)
     for action in script.actions:
@@ -288,7 +288,7 @@ def test_server_can_be_limited_to_valid_framing(script: ServerScript) -> None:
             assert len(data) == len(bytes(original)) == int.from_bytes(data[8:12], sys.byteorder)
 
 
-def test_cfg_killnode_request_is_filtered_out() -> None:
+def test_fuzzer_excludes_cfg_killnode_request() -> None:
     """A request with the same id is kept if it goes to another service."""
     kill = Send(0, (2).to_bytes(4, sys.byteorder))
     assert without_excluded((Connect(0, "cfg"), kill)) == (Connect(0, "cfg"),)
@@ -310,7 +310,7 @@ def test_steps_that_hit_known_bugs_are_removed() -> None:
     assert known.unknown_part(steps) == (steps[0], steps[1], steps[4])
 
 
-def test_misdirected_request_is_labelled_by_its_id() -> None:
+def test_request_label_names_the_receiving_service() -> None:
     request = Send(0, b"\7\0\0\0", about="cmap track_add request")
     assert features([Connect(0, "cfg"), request])[1] == {"cfg request 7"}
     assert features([Connect(0, "cmap"), request])[1] == {"cmap track_add request"}
@@ -363,7 +363,7 @@ def test_pretty_printed_case_can_be_evaluated(case: Any) -> None:
 
 @given(ANY)
 @many
-def test_case_repr_round_trip(case: Any) -> None:
+def test_repr_of_generated_input_round_trips(case: Any) -> None:
     assert eval(repr(case), vars(cases)) == case
 
 

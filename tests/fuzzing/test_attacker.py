@@ -27,7 +27,7 @@ def test_hung_server_is_reported() -> None:
         assert attack(f"@{name}", (), patience=0.1) == "not answered"
 
 
-def test_dead_server_is_reported() -> None:
+def test_fuzzer_reports_server_that_has_exited() -> None:
     with simulated_cluster_in_thread(1) as cluster:
         address = cluster.address(1)
     assert attack(address, ()) == "alone: nothing listens any more"

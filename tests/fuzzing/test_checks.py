@@ -155,7 +155,7 @@ def test_buggy_client_fails_and_fixed_one_passes(c_client, private_network, tran
 
 
 @both_transports
-def test_correct_client_passes(c_client, private_network, transport):
+def test_check_client_accepts_a_correct_c_client(c_client, private_network, transport):
     @few
     @given(server_scripts(transport, services=["votequorum"], damage=False))
     def check(script):

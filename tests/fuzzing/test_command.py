@@ -35,7 +35,7 @@ def test_raises_if_server_exits_at_startup() -> None:
         pass
 
 
-def test_address_in_use_raises() -> None:
+def test_starting_server_on_used_address_raises() -> None:
     with (
         serving(program(""), f"@{NAME}"),
         pytest.raises(RuntimeError, match=f"another server is already listening at @{NAME}"),

@@ -133,7 +133,7 @@ def test_service_without_events_can_be_fuzzed():
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-async def test_scripted_reply_goes_to_matching_request(transport):
+async def test_fake_server_matches_reply_to_request_type(transport):
     expensive = Reply(Frame(shop, "order response", {"price": 99}))
     with hostile_server(ServerScript(transport, actions=(expensive,)), services=[shop]) as address:
         async with ipc.connect(shop, address=address) as connection:
@@ -178,7 +178,7 @@ def sent(steps):
         (0, -22, "refused: the probe failed with error -22"),
     ],
 )
-def test_health_check_verifies_error_code(success_code, error, expected):
+def test_server_health_check_requires_success_code(success_code, error, expected):
     store = store_with(
         probe=lambda m: m.ping.encode(),
         success_code=lambda m: success_code,
@@ -189,7 +189,7 @@ def test_health_check_verifies_error_code(success_code, error, expected):
         assert re.match(expected, attack(address, steps, patience=30))
 
 
-def test_recorded_service_name_is_resolved():
+def test_recorded_steps_can_use_custom_service():
     """A recorded step names its service by a string, which must resolve to the declaration."""
     recorded = (Connect(0, "shop"), Send(0, STOP.encode(), about="recorded"))
     strategy = attacks(services=[shop], conversations=[recorded], damage=False)
@@ -206,14 +206,14 @@ def test_builtin_health_check_is_chosen_by_name():
         assert attack(address, (Connect(0, mine),), patience=30).startswith("refused: ")
 
 
-def test_printed_step_can_be_evaluated():
+def test_printed_fuzz_step_is_valid_python():
     """A custom service is printed as a variable name, and a built-in service as a string."""
     step = eval(pretty(Connect(0, shop)), vars(cases) | {"shop": shop})
     assert (step.service, step.declaration) == ("shop", shop)
     assert pretty(Connect(0, wire.cmap.MESSAGES)) == "Connect(0, 'cmap')"
 
 
-def test_service_can_exclude_requests():
+def test_fuzzer_never_sends_excluded_requests():
     def shuts_down(steps):
         return any(data[:4] == struct.pack("=i", 3) for data in sent(steps))
 
@@ -223,7 +223,7 @@ def test_service_can_exclude_requests():
         first(attacks(services=[store], damage=False), shuts_down, examples=50)
 
 
-def test_service_can_supply_field_values():
+def test_fuzzer_uses_user_supplied_field_values():
     """The count field must match the length of the known value."""
     store = store_with(known_values=lambda m: {"layout": [b"open sesame"]})
     expected = struct.pack("=i4xi4xB", 2, 28, 11) + b"open sesame"

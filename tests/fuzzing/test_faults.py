@@ -58,7 +58,7 @@ def test_client_receives_injected_cmap_string(client):
 
 
 @both_transports
-def test_first_call_fails_after_early_disconnect(client, transport):
+def test_getinfo_fails_if_server_closes_after_connect(client, transport):
     fault = Fault("votequorum", "connection response", Act.ANSWER_LAST)
     assert "getinfo failed with 2" in output(client, fault, transport=transport)
 

@@ -30,7 +30,7 @@ def test_server_still_responds_after_replay() -> None:
         assert {attack(cluster.address(1), steps, patience=30) for steps in TOOL} == {"served"}
 
 
-def test_some_cases_start_with_recorded_steps() -> None:
+def test_fuzz_cases_can_start_from_a_recording() -> None:
     steps = next(steps for steps in TOOL if steps[0] == Connect(0, "votequorum"))
     beginnings = set()
 

@@ -48,7 +48,7 @@ def test_libquorum_v0_and_v1_report_members(shm_daemon: Daemon) -> None:
         assert model1.take() == [("nodelist", ring, (1,), (), ()), ("quorum", ring, 1, (1,))]
 
 
-def test_libvotequorum_callbacks(shm_daemon: Daemon) -> None:
+def test_libvotequorum_wrapper_collects_notifications(shm_daemon: Daemon) -> None:
     ring = (1, ring_seq(shm_daemon))
     with CVotequorum() as votequorum:
         assert votequorum.trackstart(context=7) == CS_OK
@@ -161,7 +161,7 @@ def test_unprivileged_user_needs_uidgid(
     assert "Quorate" in listed.run(show, uid=NOBODY, gid=NOBODY, check=True).stdout
 
 
-def test_filesystem_sockets(start_daemon: StartDaemon) -> None:
+def test_corosync_can_start_with_socket_files(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(filesystem_sockets=True))
     assert daemon.socket_path("votequorum").is_socket()
     assert daemon.handshake("votequorum") == 0

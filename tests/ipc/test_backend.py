@@ -24,7 +24,7 @@ FOREVER = 10**6
 
 
 @all_backends(uvloop=True)
-async def test_timeout_cancels_only_its_own_block() -> None:
+async def test_nested_timeout_cancels_only_its_own_scope() -> None:
     start = current_time()
     with move_on_after(FOREVER) as outer, move_on_after(0.01) as inner:
         await sleep(FOREVER)
@@ -51,7 +51,7 @@ async def test_waiting_for_an_event_times_out() -> None:
 
 
 @all_backends(uvloop=True)
-async def test_nested_scopes_expire_together() -> None:
+async def test_equal_nested_timeouts_cancel_outer_scope() -> None:
     for _ in range(20):
         with move_on_after(0.001) as outer:
             with move_on_after(0.001):
@@ -93,7 +93,7 @@ async def test_shielded_call_ignores_outer_timeout() -> None:
 
 
 @all_backends(uvloop=True)
-async def test_shield_propagates_exception() -> None:
+async def test_error_in_shielded_call_is_propagated() -> None:
     async def fail() -> None:
         await sleep(0.001)
         raise LookupError("mine")
@@ -280,7 +280,7 @@ async def test_cancelling_twice_does_not_cancel_parent() -> None:
 
 
 @all_backends(without={"blocking": TASKS}, uvloop=True)
-async def test_late_cancellation_is_ignored() -> None:
+async def test_cancel_after_completion_keeps_result() -> None:
     """The background task cancels too late, so the result is still returned."""
 
     async def work() -> str:

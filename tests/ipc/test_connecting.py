@@ -41,7 +41,7 @@ async def test_async_with_raises_if_connection_fails():
             pass
 
 
-def test_initialize_runs_as_coroutine(simulated_cluster_in_thread):
+def test_initialize_can_run_as_asyncio_task(simulated_cluster_in_thread):
     async def under_asyncio(address):
         task = asyncio.create_task(Votequorum.initialize(address=address))
         async with await asyncio.wait_for(task, 5) as vq:

@@ -41,7 +41,7 @@ def connection(every_daemon: AnyDaemon) -> AsyncFixture:
 
 
 @all_backends()
-async def test_raw_request_to_each_service(every_daemon: AnyDaemon) -> None:
+async def test_every_service_answers_a_raw_request(every_daemon: AnyDaemon) -> None:
     for service in ("votequorum", "quorum", "cmap", "cfg", "cpg"):
         async with await connect(service) as connection:
             assert connection.server_pid == every_daemon.pid
@@ -156,7 +156,7 @@ async def test_flow_control_level_1_raises_try_again(connection: Connection, eve
 
 @pytest.mark.parametrize("noise", [1, 3, 4, 128, -1])
 @all_backends()
-async def test_send_tolerates_corrupt_control_block(socket_daemon: Daemon, noise: int) -> None:
+async def test_requests_succeed_despite_corrupt_control_file(socket_daemon: Daemon, noise: int) -> None:
     # A semaphore operation on the request counter would misread the words next to it. It would treat the flow
     # control level as the number of waiters, and the response counter could make it hang or abort.
     async with await connect("votequorum") as connection:
@@ -170,7 +170,7 @@ async def test_send_tolerates_corrupt_control_block(socket_daemon: Daemon, noise
 
 
 @all_backends()
-async def test_unread_message_counts_return_to_zero(any_daemon: AnyDaemon) -> None:
+async def test_ipc_queues_are_empty_after_reading_all(any_daemon: AnyDaemon) -> None:
     """The simulator doesn't count the datagrams that it sends, so it only takes part with shared memory."""
     async with await connect("votequorum") as connection:
         start = votequorum.TRACKSTART.encode(context=1, track_flags=1)

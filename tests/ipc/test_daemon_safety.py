@@ -46,7 +46,7 @@ async def close_with_deferred_request(server):
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 @all_backends()
-async def test_socket_stays_open_until_response(transport):
+async def test_close_keeps_socket_open_for_pending_response(transport):
     """The server keeps its client until it has responded, although closing didn't wait."""
     with threaded_server(transport) as server, assert_no_leaks():
         await close_with_deferred_request(server)
@@ -61,7 +61,7 @@ async def test_socket_stays_open_until_response(transport):
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 @all_backends()
-async def test_pending_request_is_undone_at_exit(transport):
+async def test_cancelled_request_is_reverted_at_exit(transport):
     def answer_once_exit_waits():
         eventually(lambda: exchange._unanswered[0].undo)
         clients.append(len(server.service.clients))
@@ -80,7 +80,7 @@ async def test_pending_request_is_undone_at_exit(transport):
 
 
 @all_backends()
-async def test_exit_does_not_undo_answered_request():
+async def test_answered_request_outlasts_client_exit():
     """Another client may rely on the registration by the time that the process exits."""
     with threaded_server("shm") as server:
         await close_with_deferred_request(server)
@@ -130,7 +130,7 @@ async def test_socket_stays_open_until_request_is_read(socket_daemon):
     eventually(is_released)
 
 
-async def test_exit_waits_for_unread_datagram(socket_daemon, monkeypatch):
+async def test_client_exit_waits_if_request_is_unread(socket_daemon, monkeypatch):
     """A stalled daemon would execute the request later, and send the response to another client."""
 
     def sleep(_):

@@ -172,7 +172,7 @@ async def test_all_fds_are_close_on_exec(daemon: Daemon) -> None:
         assert b"socket:" not in child.stdout
 
 
-async def test_watcher_reports_error_at_each_fd_limit(
+async def test_watcher_reports_running_out_of_fds(
     daemon: Daemon,
 ) -> None:
     """Whatever the file descriptor limit, we either report a lost connection or report every change."""

@@ -63,14 +63,14 @@ def contains_all(said: object, *facts: str) -> bool:
     return all(fact in str(said) for fact in facts)
 
 
-async def test_missing_provider_is_diagnosed(start_daemon: StartDaemon) -> None:
+async def test_error_names_missing_quorum_provider(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(provider=None))
     with daemon.namespace(), pytest.raises(Library) as caught:
         await connect("votequorum")
     assert contains_all(caught.value, "service is not", "quorum, cmap, cfg", "provider: corosync_votequorum")
 
 
-async def test_filesystem_sockets_are_diagnosed(
+async def test_connect_error_suggests_filesystem_sockets(
     start_daemon: StartDaemon,
 ) -> None:
     """The error gives the location of the sockets, and does not blame the quorum provider."""

@@ -209,7 +209,7 @@ def test_nothing_is_sent_during_cluster_wide_call() -> None:
     assert it.sends() == [b"behind"]
 
 
-def test_one_way_message_completes_on_send() -> None:
+def test_one_way_request_completes_when_sent() -> None:
     it = subject()
     one_way, call = it.call(b"one way", cost=0), it.call(b"call")
     assert it.sends() == [b"one way", b"call"]
@@ -229,7 +229,7 @@ def test_partial_send_is_resumed() -> None:
     assert [call.response for call in calls] == [b"1", b"2"]
 
 
-def test_flow_control_fails_only_awaited_calls() -> None:
+def test_flow_control_fails_calls_with_try_again() -> None:
     """A posted request has no caller that could retry it."""
     it = subject()
     it.wire.level = 1
@@ -274,7 +274,9 @@ SERVERS: Final = st.fixed_dictionaries(
 
 
 @given(SERVERS, st.booleans())
-def test_immediate_and_queued_sends_are_equivalent(server: dict[str, Any], events_wanted: bool) -> None:
+def test_request_has_same_result_if_queued_first(server: dict[str, Any], events_wanted: bool) -> None:
+    """`send_immediately` must behave like `queue`, `send` and `receive`."""
+
     def outcome(short: bool) -> tuple[Any, ...]:
         it = subject()
         vars(it.wire).update({name: copy.copy(value) for name, value in server.items()})
@@ -320,7 +322,7 @@ def undoing(answer: bytes) -> bytes:
     return b"undo " + answer
 
 
-def test_rollback_is_sent_before_later_calls() -> None:
+def test_cancelled_calls_are_reverted_before_next_call() -> None:
     it = subject()
     calls = [it.call(b"a", undo=undoing), it.call(b"b", undo=undoing), it.call(b"c")]
     it.send()
@@ -337,7 +339,7 @@ def test_rollback_is_sent_before_later_calls() -> None:
     assert (calls[2].response, it.error) == (b"3", None)
 
 
-def test_answered_call_is_rolled_back_if_cancelled() -> None:
+def test_cancel_after_response_reverts_the_request() -> None:
     it = subject()
     call, other = it.call(b"a", undo=undoing), it.call(b"b", undo=undoing)
     it.send()
@@ -356,7 +358,7 @@ def failing(_: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("undo", [lambda _: None, failing, None])
-def test_no_rollback_is_sent_without_undo_request(undo: Undo | None) -> None:
+def test_cancelled_call_may_need_no_cleanup_request(undo: Undo | None) -> None:
     """The `undo` function may be missing, return None or raise."""
     it = subject()
     answered, under_way = it.call(b"a", undo=undo), it.call(b"b", undo=undo)
@@ -368,7 +370,7 @@ def test_no_rollback_is_sent_without_undo_request(undo: Undo | None) -> None:
     assert (it.sends(), it.error) == ([], None)
 
 
-def test_failed_call_is_not_rolled_back() -> None:
+def test_cancelling_failed_call_sends_no_request() -> None:
     it = subject()
     it.wire.level = 1
     call = it.call(b"a", undo=undoing)
@@ -378,7 +380,8 @@ def test_failed_call_is_not_rolled_back() -> None:
     assert it.sends() == []
 
 
-def test_no_rollback_is_sent_after_disconnect() -> None:
+def test_cancel_after_disconnect_sends_no_request() -> None:
+    """Cancelling an answered call normally queues a request that reverses its effect."""
     it = subject()
     call = it.call(b"a", undo=undoing)
     it.send()
@@ -412,7 +415,8 @@ def test_cancelling_a_call_takes_constant_time() -> None:
 # --- events ---
 
 
-def test_event_wakes_all_waiters_and_stays_queued() -> None:
+def test_ipc_event_wakes_all_waiting_tasks() -> None:
+    """The event stays queued until a task takes it."""
     it = subject()
     waiters = [it.waits(), it.waits()]
     it.reports(b"1", b"2")
@@ -448,7 +452,7 @@ def test_event_overflow_keeps_queued_events(
 
 
 @pytest.mark.parametrize("failure", [Library("gone"), MessageError("wrong")])
-def test_second_failure_keeps_first_error(
+def test_broken_connection_keeps_its_first_error(
     failure: CsError,
 ) -> None:
     """Events that arrived before the failure are kept too."""
@@ -469,7 +473,7 @@ def test_second_failure_keeps_first_error(
     assert it.wire.failures == 2
 
 
-def test_failure_wakes_all_event_waiters() -> None:
+def test_connection_error_wakes_all_event_waiters() -> None:
     it = subject()
     waiters = [it.waits(), it.waits()]
     it.fail(Library("gone"))
@@ -514,9 +518,10 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> Callable[[float], None]:
     return set_
 
 
-def test_file_sizes_are_checked_every_200_us(
+def test_shm_truncation_check_is_rate_limited(
     clock: Callable[[float], None],
 ) -> None:
+    """The sizes of the shared files are checked at most once every 200 microseconds."""
     it = subject()
     it.receive()
     assert it.wire.checked == 1
@@ -533,7 +538,7 @@ def test_file_sizes_are_checked_every_200_us(
 
 
 @pytest.mark.parametrize("cut", [MessageError("cut", field="header"), OSError(9, "Bad file descriptor")])
-def test_truncated_file_closes_connection(cut: CsError | OSError) -> None:
+def test_truncated_shm_file_closes_connection(cut: CsError | OSError) -> None:
     """The truncated file is not accessed."""
     it = subject()
     call = it.call(b"a")

@@ -90,13 +90,13 @@ async def test_user_in_server_uids_is_trusted(impostor: Host) -> None:
     assert status.quorate
 
 
-async def test_explicit_address_trusts_any_user(impostor: Host) -> None:
+async def test_explicit_address_skips_server_uid_check(impostor: Host) -> None:
     async with await Votequorum.initialize(address="@{service}") as handle:
         assert handle.connection.server_uid == NOBODY
         assert (await handle.getinfo()).node_id == 1
 
 
-async def test_server_uids_applies_to_explicit_address() -> None:
+async def test_server_uid_is_checked_at_custom_address() -> None:
     async with simulated_cluster(1) as cluster:
         with pytest.raises(Security, match=r"server_uids: 1, 2$"):
             await Votequorum.initialize(address=cluster.address(1), server_uids={1, 2})
@@ -142,7 +142,7 @@ async def test_response_without_credentials_is_rejected(
         await connect_to_it()
 
 
-async def test_passcred_is_set_before_connect(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_client_sets_so_passcred_before_connecting(monkeypatch: pytest.MonkeyPatch) -> None:
     asked = []
 
     class Watched(socket.socket):
@@ -198,7 +198,7 @@ async def test_untrusted_listener_cannot_pose_as_root(host: Host, arguments: dic
 
 @pytest.mark.usefixtures("real_corosync")
 @pytest.mark.real_root
-async def test_creator_of_passed_socket_is_not_checked() -> None:
+async def test_client_accepts_socket_created_by_other_user() -> None:
     """If `address` is a connected socket, only the sender of the response must be trusted."""
     with as_nobody():
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_STREAM)
@@ -209,7 +209,7 @@ async def test_creator_of_passed_socket_is_not_checked() -> None:
             await connect("votequorum", address=ours, server_uids={0})
 
 
-def test_root_listener_is_trusted() -> None:
+def test_client_trusts_socket_created_by_root() -> None:
     """Root may create the listening socket for the server of a trusted user."""
     check_server(Credentials(7, 0, 0), WHERE, {1000}, is_default_address=True, is_listener=True)
     with pytest.raises(Security):
@@ -233,7 +233,7 @@ for arguments in ({}, {"server_uids": {65534}}):
 
 @pytest.mark.parametrize("caller", [0, NOBODY])
 @pytest.mark.slow
-def test_unmapped_uid_is_untrusted(caller: int) -> None:
+def test_server_with_unmapped_uid_is_rejected(caller: int) -> None:
     """In such a namespace, 65534 could be the host's root or any other user.
 
     Even if the caller is also 65534, that doesn't mean that they are the same user.
@@ -253,7 +253,7 @@ def test_unmapped_uid_is_untrusted(caller: int) -> None:
     assert allowed == "believed"
 
 
-def test_setuid_program_distrusts_real_uid(
+def test_setuid_client_rejects_server_of_real_uid(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(os, "getuid", lambda: 1000)
@@ -262,7 +262,7 @@ def test_setuid_program_distrusts_real_uid(
         check_server(Credentials(7, 1000, 1000), WHERE, None, is_default_address=True)
 
 
-def test_uid_65534_is_untrusted_without_procfs(
+def test_nobody_user_is_untrusted_without_procfs(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Without /proc, the overflow uid might stand for any unmapped user."""

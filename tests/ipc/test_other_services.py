@@ -23,7 +23,7 @@ def test_connect_error_does_not_mention_corosync():
     assert "corosync" not in str(error)
 
 
-async def test_missing_service_is_not_blamed_on_corosync():
+async def test_pacemaker_error_does_not_mention_corosync():
     async with simulated_cluster(1) as cluster:
         with pytest.raises(Library, match="nothing is listening") as caught:
             async with connect("cib_ro", address=cluster.address(1)):
@@ -31,7 +31,7 @@ async def test_missing_service_is_not_blamed_on_corosync():
     assert "corosync" not in str(caught.value)
 
 
-def test_error_suggests_the_correct_address():
+def test_connect_error_shows_where_server_listens():
     service = f"elsewhere-{os.getpid()}"
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(abstract(service))

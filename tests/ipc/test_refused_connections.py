@@ -114,7 +114,9 @@ async def test_address_can_be_a_filesystem_path(start_daemon: StartDaemon, trans
 
 
 @all_backends()
-async def test_unknown_transport_is_not_supported(daemon: Daemon, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unknown_transport_raises_not_supported(
+    daemon: Daemon, monkeypatch: pytest.MonkeyPatch
+) -> None:
     # Real libqb servers only use transports that we know, so we pretend not to know any.
     monkeypatch.setattr(votequorum_ipc.ipc.opening, "TRANSPORTS", {})
     with assert_no_leaks(), pytest.raises(NotSupported, match="uses unknown transport"):

@@ -51,7 +51,7 @@ async def run_sample(one: Subject, scenarios: Iterable[str], sample: int) -> lis
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 @pytest.mark.slow
-async def test_syscalls_fail_cleanly_with_simulator(transport: TransportName) -> None:
+async def test_client_handles_failed_syscalls_cleanly(transport: TransportName) -> None:
     async with (
         simulated_cluster(1, transport=transport, device=DeviceConfig(votes=1)) as cluster,
         subject(cluster.address(1)) as one,
@@ -60,7 +60,7 @@ async def test_syscalls_fail_cleanly_with_simulator(transport: TransportName) ->
     assert any(outcome.injected for outcome in outcomes)
 
 
-async def test_syscalls_fail_cleanly_with_corosync(shm_daemon: Daemon) -> None:
+async def test_client_of_corosync_handles_syscall_errors(shm_daemon: Daemon) -> None:
     async with subject(command=shm_daemon.host.command([])) as one:
         outcomes = await run_sample(one, ["calls", "status", "watch"], SAMPLE)
     assert any(outcome.injected for outcome in outcomes)

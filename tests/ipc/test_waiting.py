@@ -25,7 +25,7 @@ from votequorum_ipc.types import TransportName
 
 
 @pytest.mark.parametrize("transport", TRANSPORTS)
-async def test_next_task_reads_when_the_reader_finishes(
+async def test_waiting_task_takes_over_reading_connection(
     transport: TransportName,
 ) -> None:
     """The task that was woken to take over the I/O gets its response before it runs."""
@@ -90,7 +90,7 @@ async def test_response_is_not_lost_if_other_task_polls(
             nursery.cancel_scope.cancel()
 
 
-async def test_cancel_then_close_raises_cancelled() -> None:
+async def test_cancel_wins_over_connection_close() -> None:
     """The task wakes up after the close. It must raise `Cancelled`, and not use a closed file descriptor."""
     service, address = DeferringService(), f"@held-{secrets.token_hex(8)}"
     raised = []

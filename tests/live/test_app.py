@@ -142,7 +142,7 @@ async def test_state_is_unknown_if_responses_stop(three_nodes: SimulatedClusterP
 
 
 @in_asyncio
-async def test_state_is_unknown_since_last_response(
+async def test_stale_status_is_displayed_as_unknown(
     three_nodes: SimulatedClusterProxy,
 ) -> None:
     """The period ends with the next response."""

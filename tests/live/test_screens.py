@@ -39,13 +39,13 @@ async def test_shows_unknown_before_first_response() -> None:
 
 
 @in_asyncio
-async def test_screen_of_healthy_cluster(three_nodes: SimulatedClusterProxy) -> None:
+async def test_healthy_cluster_screen_matches_snapshot(three_nodes: SimulatedClusterProxy) -> None:
     async with drive_app(three_nodes.address(1)) as driver:
         assert_matches_snapshot("three-nodes", driver)
 
 
 @in_asyncio
-async def test_screen_during_and_after_partition(
+async def test_partition_and_heal_screens_match_snapshots(
     three_nodes: SimulatedClusterProxy,
 ) -> None:
     async with drive_app(three_nodes.address(1)) as driver:
@@ -62,7 +62,7 @@ async def test_screen_during_and_after_partition(
 
 
 @in_asyncio
-async def test_screen_when_device_withholds_vote(with_device: SimulatedClusterProxy) -> None:
+async def test_screen_shows_that_device_is_not_voting(with_device: SimulatedClusterProxy) -> None:
     with contextlib.closing(FakeDevice(with_device.address(1))) as device:
         device.vote(True)
         async with drive_app(with_device.address(1)) as driver:
@@ -79,7 +79,7 @@ async def test_screen_when_device_withholds_vote(with_device: SimulatedClusterPr
 
 
 @in_asyncio
-async def test_screen_during_and_after_daemon_restart(three_nodes: SimulatedClusterProxy) -> None:
+async def test_screen_shows_daemon_stopping_and_returning(three_nodes: SimulatedClusterProxy) -> None:
     async with drive_app(three_nodes.address(1)) as driver:
         driver.clock.advance(5)
         three_nodes.kill(1)

@@ -99,7 +99,7 @@ def test_cause_of_quorum_change_is_described(told: QuorumView, cause: str) -> No
     assert cause_of(position, told, NAMES) == cause
 
 
-def test_each_quorum_change_has_own_cause() -> None:
+def test_quorum_change_names_who_left_or_joined() -> None:
     told = view(LEFT, QuorumChanged(False), JOINED, QuorumChanged(True))
     assert [cause_of(at, told, NAMES) for at in (1, 3)] == ["beta, gamma left", "beta, gamma joined"]
 
@@ -117,7 +117,7 @@ def test_each_quorum_change_has_own_cause() -> None:
         (ExpectedVotesChanged(3), Severity.NOTE),
     ],
 )
-def test_severity_of_each_change(change: Change, gravity: Severity) -> None:
+def test_cluster_changes_have_expected_severity(change: Change, gravity: Severity) -> None:
     assert change_notice(change, NAMES).severity is gravity
 
 
@@ -146,13 +146,13 @@ def test_oldest_quorum_states_are_dropped_at_limit() -> None:
     ]
 
 
-def test_dropped_changes_are_reported() -> None:
+def test_timeline_shows_number_of_dropped_changes() -> None:
     timeline = Timeline()
     timeline.record_view(view(dropped=7), NOON)
     assert timeline.lines[0].text == "7 changes dropped: too many were queued"
 
 
-def test_restart_between_polls_is_logged() -> None:
+def test_brief_disconnect_appears_in_timeline() -> None:
     timeline = Timeline()
     timeline.record_view(view(Connected()), NOON)
     timeline.record_view(view(Lost(Library("gone")), Connected()), NOON + 1)
@@ -277,7 +277,7 @@ def test_saved_svg_has_all_lines(tmp_path: Path) -> None:
     assert sum("quorum lost" in row for row in rows_of(svg.read_text())) == 30
 
 
-def test_links_grouped_by_node(tmp_path: Path) -> None:
+def test_link_changes_to_same_node_share_one_line(tmp_path: Path) -> None:
     """Links to one node share a line on the screen, but are saved as separate changes."""
 
     def links(*down: tuple[int, int]) -> list[Link]:

@@ -78,7 +78,7 @@ async def read_until(follower: Follower, wanted: Callable[[], bool]) -> None:
             await follower.read()
 
 
-async def test_notification_during_query_causes_retry(
+async def test_status_is_reread_if_votes_change_mid_query(
     start_daemon: StartDaemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     changes: list[Change] = []
@@ -94,7 +94,7 @@ async def test_notification_during_query_causes_retry(
     assert changes == [*map(ExpectedVotesChanged, (6, 7, 8)), VotesChanged(status.info)]
 
 
-async def test_first_query_reports_no_changes(
+async def test_watcher_reports_no_changes_at_startup(
     start_daemon: StartDaemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A notification that arrives during the first query is not reported as a change."""
@@ -108,7 +108,7 @@ async def test_first_query_reports_no_changes(
     assert (status.info.node_expected_votes, changes) == (6, [])
 
 
-async def test_tracking_members_needs_only_votequorum(
+async def test_members_are_tracked_without_quorum_service(
     cluster3: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Without the quorum service, both lists are derived from the previous members."""
@@ -154,7 +154,7 @@ async def test_quorum_is_reported_if_cmap_fails(daemon: Daemon, monkeypatch: pyt
     assert (status.quorate, status.members[0].name) == (True, "")
 
 
-async def test_tie_breaker_list_is_unknown_after_reload(
+async def test_reload_makes_failure_tolerance_unknown(
     start_daemon: StartDaemon,
 ) -> None:
     """votequorum keeps the list that it read at startup, while cmap shows the reloaded one."""
@@ -179,7 +179,7 @@ async def test_reload_updates_failover_times(start_daemon: StartDaemon) -> None:
             await read_until(follower, lambda: follower.failover.lost == 2.2)
 
 
-async def test_recovers_from_malformed_cmap_event(
+async def test_watcher_recovers_from_bad_cmap_event(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     notify = ServerConnection.notify
@@ -212,7 +212,7 @@ async def test_node_is_not_quorate_while_token_is_lost(
         assert (await follower.read(DEADLINE)).quorate
 
 
-async def test_token_age_is_ignored_just_after_new_ring(
+async def test_new_membership_is_not_taken_for_token_loss(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """corosync updates the token age late, so a high value is ignored just after a ring forms."""
@@ -228,7 +228,7 @@ async def test_token_age_is_ignored_just_after_new_ring(
             assert (await follower.read(0.1)).being_decided == is_too_old
 
 
-async def test_node_that_leaves_during_query_is_omitted(
+async def test_status_omits_node_that_leaves_mid_query(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """A response is discarded if the membership changes before the query completes."""
@@ -293,7 +293,7 @@ DISAGREEING: dict[str, Callable[[NodeInfo, int], NodeInfo]] = {
 
 
 @pytest.mark.usefixtures("no_pauses")
-async def test_ever_changing_votes_raise_try_again(
+async def test_status_query_fails_if_votes_keep_changing(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Node 3 gains one vote every time that the follower queries the members."""
@@ -313,7 +313,9 @@ async def test_ever_changing_votes_raise_try_again(
 
 @pytest.mark.usefixtures("no_pauses")
 @pytest.mark.parametrize("how", DISAGREEING)
-async def test_conflicting_responses_raise_try_again(monkeypatch: pytest.MonkeyPatch, how: str) -> None:
+async def test_inconsistent_cluster_status_raises_try_again(
+    monkeypatch: pytest.MonkeyPatch, how: str
+) -> None:
     falsify(monkeypatch, DISAGREEING[how])
     async with simulated_cluster(2) as cluster:
         with pytest.raises(TryAgain, match="inconsistent"):
@@ -321,7 +323,7 @@ async def test_conflicting_responses_raise_try_again(monkeypatch: pytest.MonkeyP
 
 
 @pytest.mark.usefixtures("no_pauses")
-async def test_quorate_flag_with_too_few_votes_raises(
+async def test_quorate_with_too_few_votes_raises_try_again(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """This happens after a device withdraws its vote, until corosync updates the quorum state."""
@@ -361,7 +363,7 @@ async def test_query_raises_library_error_if_daemon_dies(
     assert isinstance(caught.value, Library)
 
 
-async def test_partition_during_query_gives_new_status(
+async def test_cluster_status_sees_partition_during_query(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async with simulated_cluster(3) as cluster:

@@ -19,7 +19,7 @@ def liveness():
     return liveness
 
 
-def test_next_query_is_scheduled_after_result(liveness):
+def test_watcher_schedules_next_poll_after_result(liveness):
     assert (liveness.next_query, liveness.is_querying) == (1, False)
 
 
@@ -35,13 +35,13 @@ def test_hung_daemon_delays_cancellation_only_once(liveness):
     assert delays == pytest.approx([GRACE_PERIOD, 0, 0])
 
 
-def test_cancellation_waits_for_overdue_query(liveness):
+def test_watcher_delays_cancel_if_query_is_overdue(liveness):
     """Otherwise, a caller with a timeout of 0 would never get the UNKNOWN view."""
     liveness.on_query(1)
     assert liveness.on_cancel(2.5, is_silent=True) > 0
 
 
-def test_no_grace_period_after_timeout(liveness):
+def test_cancel_is_immediate_after_query_timeout(liveness):
     liveness.on_query(1)
     liveness.on_timeout(2.5)
     assert liveness.on_cancel(2.6, is_silent=True) == 0
@@ -60,14 +60,14 @@ def test_grace_period_grows_if_daemon_is_slow(liveness):
     assert liveness.on_cancel(81, is_silent=False) == pytest.approx(GRACE_PERIOD)
 
 
-def test_handshake_is_retried():
+def test_watcher_retries_hung_handshake():
     """Without a timeout, nothing else would notice that a hung daemon has resumed."""
     liveness = Liveness(timeout=math.inf, decision_timeout=math.inf, suspended=0)
     delays = [liveness.on_cancel(now, is_silent=True) for now in (0, 0.5, 1.1)]
     assert delays == pytest.approx([GRACE_PERIOD, 0, 0.2])
 
 
-def test_pending_decision_is_reported_after_delay(liveness):
+def test_undecided_quorum_is_reported_after_delay(liveness):
     reported = []
     for now in (1, 1.9, 2, 3):
         liveness.on_query(now)
@@ -75,7 +75,7 @@ def test_pending_decision_is_reported_after_delay(liveness):
     assert reported == [False, False, True, True]
 
 
-def test_retries_share_one_timeout(liveness):
+def test_retrying_a_query_does_not_extend_its_timeout(liveness):
     liveness.on_query(1)
     liveness.on_pending(1)
     assert liveness.on_query(1.5) == 2.5
@@ -85,7 +85,7 @@ def test_busy_daemon_times_out(liveness):
     assert [liveness.on_busy(now, 0.1) for now in (1, 2.4, 2.5)] == [False, False, True]
 
 
-def test_waiting_for_quorum_causes_no_timeout(liveness):
+def test_retry_timeout_excludes_wait_for_quorum(liveness):
     """The time spent waiting for a decision doesn't count against the first inconsistent response."""
     liveness.on_pending(1)
     assert not liveness.on_busy(30, 0.1)

@@ -133,13 +133,13 @@ def test_summary_lists_critical_nodes(config: ClusterConfig, strict: bool) -> No
     assert all(str(node) in str(found) for node in found.fatal) != strict
 
 
-def test_tolerance_of_device_failure_is_reported() -> None:
+def test_reports_if_quorum_survives_device_loss() -> None:
     two = whole(ClusterConfig.of(2, device=DeviceConfig(votes=1)))
     assert two.told(1).device is True
     assert two.without((2,)).told(1).device is False
 
 
-def test_node_holding_device_vote_is_critical() -> None:
+def test_losing_node_with_qdevice_vote_risks_quorum() -> None:
     """The node that has the device's vote is part of the fatal set."""
     config = ClusterConfig.of(4, device=DeviceConfig(votes=1))
     running = Running(started(config), frozenset({1})).polled()

@@ -63,7 +63,7 @@ def test_oversized_tie_breaker_id_is_ignored() -> None:
     assert _tie_breaker(found) is None
 
 
-def test_watch_does_not_import_cluster_model() -> None:
+def test_watch_quorum_does_not_import_simulator() -> None:
     code = (
         "import sys, votequorum_ipc.node.watch; "
         "print([name for name in sys.modules if 'ipc.cluster' in name])"

@@ -66,7 +66,7 @@ def test_pause_is_detected_despite_clock_jump():
     assert detector.is_suspect(1)
 
 
-def test_ring_is_trusted_after_fresh_totem_token():
+def test_new_token_confirms_membership_after_pause():
     detector = detector_after(miss(age=1, delay=60))
     detector.on_ring(RING, 10, 0)
     detector.on_ring(RING, 11, 0.5)
@@ -74,7 +74,7 @@ def test_ring_is_trusted_after_fresh_totem_token():
     assert not detector.is_suspect(0.6)
 
 
-def test_ring_is_not_trusted_after_stale_token():
+def test_token_queued_during_pause_is_not_trusted():
     """Tokens that were queued during the pause don't prove that the ring still exists."""
     detector = detector_after(miss(age=0, delay=60))
     for now, token_count in [(0, 10), (0.01, 12), (0.1, 14), (5, 14)]:
@@ -82,7 +82,7 @@ def test_ring_is_not_trusted_after_stale_token():
     assert detector.is_suspect(60)
 
 
-def test_new_ring_is_trusted_after_pause():
+def test_new_membership_is_trusted_after_pause():
     detector = detector_after(miss(age=0, delay=60))
     detector.on_ring(RING, None, 0)
     detector.on_ring(RingId(1, 8), None, 0)
@@ -140,7 +140,7 @@ async def test_query_during_pause_detects_partition(autojump_clock, cluster):
         nursery.cancel_scope.cancel()
 
 
-async def test_iterator_reports_pause_promptly(autojump_clock, cluster):
+async def test_watch_quorum_reports_daemon_pause_promptly(autojump_clock, cluster):
     """The iterating task holds a QUORATE view, so `patience` must not delay the next one."""
     async with watch_quorum(cluster.address(1), patience=60) as watcher:
         assert (await anext(watcher)).quorate
@@ -158,7 +158,7 @@ async def test_status_is_inquorate_after_pause(autojump_clock, cluster):
         nursery.cancel_scope.cancel()
 
 
-async def test_tools_do_not_report_quorum_after_pause(autojump_clock, cluster):
+async def test_tools_withhold_quorum_after_daemon_pause(autojump_clock, cluster):
     """`status` and `health` use `read_once`, and the exporter uses an `Observer`."""
     pause(cluster, 20, isolate=True)
     assert (await read_once(cluster.address(1), decided_within=1)).reported.being_decided
@@ -181,7 +181,7 @@ async def test_connected_node_stays_quorate_after_pause(autojump_clock, cluster,
     assert (await cluster_status(cluster.address(1))).quorate
 
 
-async def test_outdated_token_statistic_is_ignored(autojump_clock, cluster):
+async def test_old_token_age_does_not_hide_quorum(autojump_clock, cluster):
     """corosync computes the age when it resumes, and keeps reporting that value for 1.5 s."""
     pause(cluster, 20, isolate=False)
     cluster.set_statistic(1, "stats.srp.time_since_token_last_received", 20_000)

@@ -41,7 +41,7 @@ async def test_clearing_stats_is_not_seen_as_token_loss(autojump_clock, cluster)
             pytest.fail(f"false alarm: {(await anext(watcher)).reason}")
 
 
-async def test_clearing_stats_does_not_hide_lost_token(autojump_clock, cluster):
+async def test_token_loss_is_seen_after_cmap_stats_reset(autojump_clock, cluster):
     async with watch_quorum(cluster.address(1)) as watcher:
         cluster.set_statistic(1, TOKEN_AGE, 5000)
         assert isinstance((await watcher.current()).error, BeingDecided)

@@ -11,7 +11,7 @@ STEP = 0.25
 
 
 @pytest.mark.parametrize("token", [100, 3000])
-async def test_quorum_loss_is_seen_no_later_than_getinfo(autojump_clock, token):
+async def test_watcher_sees_quorum_loss_without_delay(autojump_clock, token):
     """With a short token timeout, corosync decides before the token age reveals the partition."""
     views = []
 

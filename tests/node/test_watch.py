@@ -385,7 +385,7 @@ async def test_status_is_consistent_if_device_vote_flips(
     assert seen == {True, False}
 
 
-async def test_only_node_with_device_vote_keeps_quorum(
+async def test_qdevice_vote_decides_two_node_partition(
     start_cluster: StartCluster,
 ) -> None:
     pair = start_cluster(Config(nodes=(Node(1), Node(2)), device=Device(model="votequorum-ipc", votes=1)))
@@ -453,7 +453,7 @@ async def test_no_background_tasks_or_threads(shm_daemon: Daemon) -> None:
         assert running() == before
 
 
-async def test_number_of_connections_and_requests(
+async def test_watcher_uses_few_connections_and_requests(
     shm_daemon: Daemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A watcher holds four connections. A query costs one request per member, plus six."""
@@ -487,7 +487,8 @@ async def test_number_of_connections_and_requests(
 # --- with the simulator ---
 
 
-async def test_number_of_requests_per_membership_change(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_watcher_limits_requests_on_membership_change(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A membership change costs one request per member, plus six."""
     prepared, requests = Connection._new_call, 0
 
     def counted(connection: Connection, *args: Any) -> Any:
@@ -507,7 +508,8 @@ async def test_number_of_requests_per_membership_change(monkeypatch: pytest.Monk
     assert (len(view.members), requests) == (16, 16 + 6)
 
 
-async def test_number_of_requests_after_setexpected(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_setexpected_costs_one_request_per_node(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The watcher sends one request for each of the 16 nodes, and six more."""
     prepared, requests = Connection._new_call, 0
 
     def counted(connection: Connection, *args: Any) -> Any:
@@ -643,7 +645,7 @@ async def test_nothing_is_yielded_without_a_change(
         assert reads > 4
 
 
-async def test_new_ring_id_alone_is_reported() -> None:
+async def test_watcher_reports_change_of_only_the_ring_id() -> None:
     """A new ring yields a view even if the votes have not changed."""
     nodes = simulated_cluster(2)
     async with nodes as cluster, watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
@@ -655,7 +657,7 @@ async def test_new_ring_id_alone_is_reported() -> None:
         assert last.info == first.info
 
 
-async def test_large_backlog_is_read_in_one_query() -> None:
+async def test_one_view_includes_all_queued_changes() -> None:
     async with (
         simulated_cluster(3) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
@@ -795,7 +797,7 @@ async def test_losing_one_connection_causes_reconnect(handle: str) -> None:
         assert view.since > first.since
 
 
-async def test_cancelled_query_loses_no_change() -> None:
+async def test_quorum_changes_survive_a_cancelled_query() -> None:
     async with (
         simulated_cluster(3) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,

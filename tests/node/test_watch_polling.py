@@ -75,7 +75,7 @@ def threaded_cluster():
 
 
 @short_timeouts
-async def test_poller_sees_hang(autojump_clock, cluster, watcher, timeout):
+async def test_polling_watcher_detects_hung_daemon(autojump_clock, cluster, watcher, timeout):
     poller = Poller(watcher, timeout)
     cluster.pause(1)
     view = await poller.next_view(within=2.5 + 3 * INTERVAL)
@@ -105,14 +105,14 @@ async def test_poller_detects_totem_token_loss(autojump_clock, cluster, watcher,
 
 
 @short_timeouts
-async def test_poller_sees_busy_daemon(autojump_clock, cluster, watcher, timeout):
+async def test_polling_watcher_detects_busy_daemon(autojump_clock, cluster, watcher, timeout):
     cluster.set_busy(1)
     view = await Poller(watcher, timeout).next_view(within=2.5 + 3 * INTERVAL)
     assert isinstance(view.error, Timeout)
 
 
 @short_timeouts
-async def test_poller_connects_after_hang(autojump_clock, cluster, timeout):
+async def test_watcher_connects_once_corosync_resumes(autojump_clock, cluster, timeout):
     cluster.pause(1)
     async with watch_quorum(cluster.address(1)) as watcher:
         poller = Poller(watcher, timeout)
@@ -139,7 +139,7 @@ async def test_slow_daemon_is_not_reported_as_hung(autojump_clock, cluster, watc
     assert (view.quorate, len(view.members)) == (True, 2)
 
 
-async def test_view_is_fresh_after_cancelled_wait(autojump_clock, cluster, watcher):
+async def test_cancelled_anext_leaves_no_stale_view(autojump_clock, cluster, watcher):
     cluster.partition({1}, {2, 3})
     with trio.move_on_after(0):
         await anext(watcher)
@@ -189,7 +189,7 @@ async def test_hang_seen_by_another_task_is_reported(autojump_clock, cluster, wa
 
 
 @pytest.mark.parametrize("idle", [1.45, 60])
-async def test_cancelled_handshake_is_not_a_daemon_hang(autojump_clock, cluster, monkeypatch, idle):
+async def test_watcher_recovers_from_cancelled_connect(autojump_clock, cluster, monkeypatch, idle):
     """corosync can't respond to a handshake that we have closed, so the next one gets the whole timeout."""
     initialize = Follower._initialize_quorum
 
@@ -215,7 +215,7 @@ async def test_hang_while_connecting_is_detected(autojump_clock, cluster, monkey
         assert poller.longest_call < 0.25
 
 
-async def test_poller_sees_hang_after_handshake(autojump_clock, cluster, monkeypatch):
+async def test_hang_in_setup_is_reported_with_zero_timeout(autojump_clock, cluster, monkeypatch):
     """Every attempt makes some progress, so the grace period grows until it equals the timeout."""
     monkeypatch.setattr(Cmap, "track_add", hang)
     async with watch_quorum(cluster.address(1)) as watcher:
@@ -281,14 +281,14 @@ def test_blocking_api_can_poll_with_zero_timeout(threaded_cluster):
         eventually(has_lost_quorum)
 
 
-def test_status_timeout_message(threaded_cluster):
+def test_status_timeout_error_names_corosync(threaded_cluster):
     threaded_cluster.pause(1)
     with pytest.raises(Timeout, match=r"corosync did not respond within 0\.01 s") as caught:
         blocking.cluster_status(threaded_cluster.address(1), timeout=0.01)
     assert "handle" not in str(caught.value)
 
 
-def test_changes_are_not_repeated_under_asyncio(threaded_cluster):
+def test_watcher_reports_change_once_with_wait_for(threaded_cluster):
     """On Python 3.11, `wait_for` runs the call in a temporary task."""
 
     async def main():
@@ -316,7 +316,7 @@ async def test_mocked_watcher_methods_are_awaitable(name):
     assert await method() == "view"
 
 
-def test_non_async_with_statement_is_rejected():
+def test_watch_quorum_requires_async_with():
     with pytest.raises(TypeError, match="use `async with`"), watch_quorum():
         pass
 

@@ -148,7 +148,7 @@ async def test_iterator_gets_each_change_once(cluster):
 
 
 @with_tasks
-async def test_initial_view_is_yielded_after_a_query(cluster):
+async def test_watcher_yields_first_view_even_if_queried(cluster):
     """The iterator still yields an initial view after another task has called `current`."""
     async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
         async with task_group() as group:
@@ -158,7 +158,7 @@ async def test_initial_view_is_yielded_after_a_query(cluster):
 
 
 @with_tasks
-async def test_iterator_is_woken_when_query_finds_change(with_device, no_polling):
+async def test_iterator_sees_change_found_by_another_task(with_device, no_polling):
     """A device change that `current` finds wakes a waiting iterator, even without polling."""
     views = []
 
@@ -191,7 +191,7 @@ async def test_iterator_backlog_is_bounded(cluster, monkeypatch):
     assert (list(view.changes), view.dropped) == (changes[-4:], len(changes) - 4)
 
 
-def test_changes_are_not_repeated_under_asyncio(cluster):
+def test_asyncio_watcher_yields_each_change_once(cluster):
     """Each `anext` call is wrapped in `asyncio.wait_for`."""
 
     async def main():

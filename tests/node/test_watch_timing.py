@@ -89,7 +89,7 @@ async def test_connections_are_closed_concurrently(
         assert trio.current_time() - began == pytest.approx(0.03)
 
 
-async def test_query_after_close_fails_immediately(
+async def test_closed_watcher_raises_immediately(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with simulated_cluster(1) as cluster:
@@ -170,7 +170,7 @@ async def test_query_timeout_can_be_disabled(
         assert trio.current_time() >= 1000
 
 
-async def test_idle_poll_interval(
+async def test_idle_watcher_polls_once_per_second(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     read, times = Follower.poll, []
@@ -227,7 +227,7 @@ async def test_inconsistent_responses_cause_reconnect(
         assert (view.state, view.changes) == (QuorumState.QUORATE, (Connected(),))
 
 
-async def test_inconsistent_responses_raise_try_again(
+async def test_status_raises_try_again_if_responses_disagree(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     times: list[float] = []
@@ -243,7 +243,7 @@ async def test_inconsistent_responses_raise_try_again(
     assert [later - earlier for earlier, later in pairwise(times)] == pytest.approx([0.02] * 49)
 
 
-async def test_query_waits_for_quorum_decision(
+async def test_watcher_waits_while_nodes_synchronize(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """If the last quorum decision belongs to an earlier ring, the nodes are still synchronizing."""

@@ -62,7 +62,7 @@ async def test_child_can_daemonize_after_command_exits(run, tmp_path, monkeypatc
 
 
 @pytest.mark.parametrize("job", ["sleep 60", "timeout 60 sleep 60"], ids=["same group", "own group"])
-async def test_background_job_is_terminated(run, tmp_path, job):
+async def test_background_job_ends_when_command_exits(run, tmp_path, job):
     assert await run(f"{job} & echo $! > pid") == "exit status 0"
     assert not alive(await read_pid(tmp_path))
 
@@ -112,7 +112,7 @@ async def test_dead_supervisor_is_replaced(tmp_path):
             os.kill(pid, 0)
 
 
-async def test_ignored_signals_not_inherited(run):
+async def test_child_does_not_inherit_ignored_signals(run):
     previous = signal.signal(signal.SIGALRM, signal.SIG_IGN)
     try:
         assert await run("kill -ALRM $$") == "killed by SIGALRM"

@@ -69,7 +69,7 @@ def test_invalid_command_is_rejected(text: str) -> None:
         Command(text, timeout=1)
 
 
-async def test_command_environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_command_gets_qdevice_env_variables(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The command gets the QDEVICE_ variables, but not the service manager's variables."""
     monkeypatch.setenv("NOTIFY_SOCKET", "/run/notify")
     await Command(f"env > {tmp_path}/env", timeout=30, shell=True).run(view())
@@ -85,7 +85,9 @@ async def test_command_environment(tmp_path: Path, monkeypatch: pytest.MonkeyPat
     assert not any(line.startswith("NOTIFY_SOCKET") for line in environment)
 
 
-async def test_timeout_kills_children(mock_clock: trio.testing.MockClock, tmp_path: Path) -> None:
+async def test_timeout_kills_command_and_its_children(
+    mock_clock: trio.testing.MockClock, tmp_path: Path
+) -> None:
     text = f"sleep 1000 & echo $! > {tmp_path}/child; echo $$ > {tmp_path}/parent; wait"
     command = Command(text, timeout=DEADLINE, shell=True)
     outcome = await time_out(command, mock_clock, lambda: text_of(tmp_path / "parent"))
@@ -127,7 +129,7 @@ async def test_cancel_kills_child_in_new_process_group(tmp_path: Path) -> None:
     await eventually_async(lambda: not alive(int((tmp_path / "child").read_text())))
 
 
-async def test_cancel_waits_for_exit(tmp_path: Path) -> None:
+async def test_cancellation_waits_until_command_exits(tmp_path: Path) -> None:
     async with trio.open_nursery() as nursery:
         command = Command(f"echo $$ > {tmp_path}/pid; sleep 1000", timeout=1000, shell=True)
         nursery.start_soon(command.run, view(4000))
@@ -250,7 +252,7 @@ def _strange_signals() -> Iterator[None]:
     ("text", "detail"),
     [("true", "exit status 0"), ("false", "exit status 1"), ("kill -TERM $$; true", "killed by SIGTERM")],
 )
-async def test_signal_state_is_not_inherited(text: str, detail: str) -> None:
+async def test_vote_command_starts_with_default_signals(text: str, detail: str) -> None:
     assert (await Command(text, timeout=30, shell=True).run(view())).detail == detail
 
 
@@ -272,7 +274,7 @@ class FakeCommand(Command):
         (2, ["true", "false", "false"], False),
     ],
 )
-async def test_vote_needs_required_number_of_successes(
+async def test_device_votes_only_if_enough_commands_pass(
     require: int | None, texts: list[str], answer: bool
 ) -> None:
     commands = Commands([FakeCommand(text, timeout=30) for text in texts], require)

@@ -65,7 +65,7 @@ async def test_cancelled_device_kills_its_command(pair, tmp_path):
 
 
 @in_each_loop
-async def test_callback_is_restarted_on_new_ring(pair):
+async def test_membership_change_restarts_vote_callback(pair):
     started, cancelled = [], []
 
     async def vote(view):

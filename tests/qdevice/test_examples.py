@@ -184,7 +184,7 @@ async def test_unrenewed_lease_is_taken_over(leases: LeaseFactory, lease_time) -
     assert not await second(view(2))
 
 
-async def test_new_holder_waits_for_old_votes_to_expire(leases: LeaseFactory, lease_time) -> None:
+async def test_new_lease_holder_waits_before_voting(leases: LeaseFactory, lease_time) -> None:
     """A new holder must not vote until the previous holder's votes have expired."""
     first, second = leases(), leases(silence=0.0)
     assert await first(view(1))
@@ -223,7 +223,7 @@ async def test_slow_lease_storage_raises_timeout(lease_time) -> None:
         await Lease(Slow())(view(1))
 
 
-async def test_lease_directory_keeps_last_two_records(tmp_path: Path) -> None:
+async def test_only_two_newest_lease_files_are_kept(tmp_path: Path) -> None:
     lease = Lease(tmp_path)
     for _ in range(5):
         assert await lease(view(1))
@@ -234,20 +234,20 @@ async def test_lease_directory_keeps_last_two_records(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", ["{", "{}", "[]", '{"format": 2}'])
-async def test_invalid_record_raises(tmp_path: Path, text: str) -> None:
+async def test_corrupt_lease_file_raises_os_error(tmp_path: Path, text: str) -> None:
     (tmp_path / "lease.7").write_text(text)
     with pytest.raises(OSError, match=r"record 7 is invalid|unsupported lease format 2"):
         await Lease(tmp_path)(view(1))
 
 
-async def test_dangling_lease_symlink_raises(tmp_path: Path) -> None:
+async def test_reading_lease_raises_on_dangling_symlink(tmp_path: Path) -> None:
     """A record that is listed but cannot be opened must not be retried forever."""
     (tmp_path / "lease.7").symlink_to(tmp_path / "gone")
     with trio.fail_after(DEADLINE), pytest.raises(FileNotFoundError):
         await LeaseDirectory(tmp_path).read()
 
 
-async def test_missing_directory_raises(tmp_path: Path) -> None:
+async def test_lease_raises_if_directory_is_missing(tmp_path: Path) -> None:
     with pytest.raises(FileNotFoundError):
         await Lease(tmp_path / "gone")(view(1))
 

@@ -37,7 +37,7 @@ RELEASED = (
 )
 
 
-def test_file_format_is_stable(tmp_path: Path) -> None:
+def test_saved_vote_file_format_is_stable(tmp_path: Path) -> None:
     """The file format must stay compatible with earlier releases, in both directions."""
     with open_recorder(tmp_path, "device", None) as record_ballot:
         record_ballot(replace(BALLOT, pid=7))
@@ -47,7 +47,7 @@ def test_file_format_is_stable(tmp_path: Path) -> None:
         assert read_record(tmp_path, "device", None) == replace(BALLOT, pid=7)
 
 
-def test_record_of_dead_process_is_ignored(tmp_path: Path) -> None:
+def test_vote_file_of_dead_process_is_ignored(tmp_path: Path) -> None:
     pid = os.fork()
     if pid == 0:
         with open_recorder(tmp_path, "device", None) as record_ballot:
@@ -60,7 +60,7 @@ def test_record_of_dead_process_is_ignored(tmp_path: Path) -> None:
         pass
 
 
-def test_duplicate_name_raises_busy(tmp_path: Path) -> None:
+def test_duplicate_device_name_raises_busy(tmp_path: Path) -> None:
     with open_recorder(tmp_path, "device", None):
         with pytest.raises(Busy), open_recorder(tmp_path, "device", None):
             pass
@@ -68,7 +68,7 @@ def test_duplicate_name_raises_busy(tmp_path: Path) -> None:
             pass
 
 
-def test_reader_does_not_block_startup(tmp_path: Path) -> None:
+def test_device_can_start_while_vote_file_is_read(tmp_path: Path) -> None:
     """We try to start a device at every step of `read_record`."""
     refusals: list[Busy] = []
     starts = 0
@@ -95,14 +95,14 @@ def test_reader_does_not_block_startup(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["../../etc/x", "ä/ö", "x" * 254, "\udcff", " "])
-def test_name_cannot_escape_directory(tmp_path: Path, name: str) -> None:
+def test_device_name_cannot_cause_path_traversal(tmp_path: Path, name: str) -> None:
     with open_recorder(tmp_path, name, None) as record_ballot:
         record_ballot(BALLOT)
         assert read_record(tmp_path, name, None) == BALLOT
         assert {path.parent for path in tmp_path.rglob("*")} == {tmp_path}
 
 
-def test_write_to_removed_directory_does_not_raise(tmp_path: Path) -> None:
+def test_saving_vote_to_deleted_dir_does_not_raise(tmp_path: Path) -> None:
     with open_recorder(tmp_path / "lost", "device", None) as record_ballot:
         for path in (tmp_path / "lost").iterdir():
             path.unlink()
@@ -111,7 +111,7 @@ def test_write_to_removed_directory_does_not_raise(tmp_path: Path) -> None:
         assert read_record(tmp_path / "lost", "device", None) is None
 
 
-def test_last_record_is_kept_if_disk_is_full(tmp_path: Path) -> None:
+def test_full_disk_leaves_saved_vote_intact(tmp_path: Path) -> None:
     with open_recorder(tmp_path, "device", None) as record_ballot:
         record_ballot(BALLOT)
         [lock] = tmp_path.glob("*.lock")
@@ -130,7 +130,7 @@ records = st.dictionaries(keys, json_values).map(json.dumps)
 
 @given(text=st.binary() | (records | json_values.map(json.dumps)).map(str.encode))
 @settings(max_examples=20, suppress_health_check=[HealthCheck.function_scoped_fixture])
-def test_arbitrary_content_never_raises(tmp_path: Path, text: bytes) -> None:
+def test_corrupt_vote_file_is_read_without_error(tmp_path: Path, text: bytes) -> None:
     with open_recorder(tmp_path, "device", None) as record_ballot:
         record_ballot(BALLOT)
         [file] = tmp_path.glob("*.json")
@@ -140,7 +140,7 @@ def test_arbitrary_content_never_raises(tmp_path: Path, text: bytes) -> None:
 
 
 @pytest.mark.parametrize(("field", "value"), [("ring_id", "[Infinity, 1]"), ("time", "1" + 400 * "0")])
-def test_out_of_range_record_is_ignored(tmp_path: Path, field: str, value: str) -> None:
+def test_saved_vote_with_huge_number_is_ignored(tmp_path: Path, field: str, value: str) -> None:
     with open_recorder(tmp_path, "device", None) as record_ballot:
         record_ballot(BALLOT)
         [file] = tmp_path.glob("*.json")
@@ -162,7 +162,7 @@ def test_runtime_directory_lookup(monkeypatch: pytest.MonkeyPatch) -> None:
     assert runtime_directory() == Path("/run/a")
 
 
-def test_locking_does_not_need_f_ofd_constants(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_vote_file_works_if_fcntl_lacks_f_ofd(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("F_OFD_GETLK", "F_OFD_SETLK"):
         monkeypatch.delattr(f"fcntl.{name}", raising=False)
     with open_recorder(tmp_path, "device", None) as record_ballot:

@@ -147,7 +147,7 @@ async def test_callback_receives_cluster_state(
         assert (view.quorate, view.expected_votes, view.total_votes) == (True, 3, total)
 
 
-async def test_new_ring_runs_callback_immediately(autojump_clock) -> None:
+async def test_membership_change_triggers_immediate_vote(autojump_clock) -> None:
     """The callback runs immediately at startup and after each membership change."""
     hour = 3600
     device = DeviceConfig(votes=1, timeout=3 * hour * 1000)
@@ -305,7 +305,7 @@ async def test_vote_is_discarded_if_event_loop_stalls(
 # --- membership changes ---
 
 
-async def test_callback_is_restarted_on_new_ring(
+async def test_membership_change_restarts_vote_callback(
     autojump_clock, pair: SimulatedCluster, running: DeviceRunner
 ) -> None:
     views: list[View] = []
@@ -333,7 +333,7 @@ async def test_callback_is_restarted_on_new_ring(
     assert running.ballots[1].ring_id == views[1].ring_id != views[0].ring_id
 
 
-async def test_vote_for_old_ring_is_discarded(
+async def test_vote_is_discarded_if_membership_changes(
     autojump_clock, pair: SimulatedCluster, running: DeviceRunner
 ) -> None:
     """The callback itself partitions the network, then returns True without yielding."""
@@ -355,7 +355,7 @@ async def test_vote_for_old_ring_is_discarded(
     assert CAST not in await flags(pair)
 
 
-async def test_vote_uses_last_known_ring_by_default(autojump_clock, pair: SimulatedCluster) -> None:
+async def test_device_votes_with_last_known_ring_id(autojump_clock, pair: SimulatedCluster) -> None:
     async with QuorumDevice("device", address=pair.address(1)) as device:
         await device.cast(True)
         assert CAST in await flags(pair)
@@ -368,7 +368,7 @@ async def test_vote_uses_last_known_ring_by_default(autojump_clock, pair: Simula
         assert not pair.model.is_synchronising(1)
 
 
-async def test_missed_ring_id_is_refetched(autojump_clock, pair: SimulatedCluster) -> None:
+async def test_device_refreshes_ring_id_after_rejected_vote(autojump_clock, pair: SimulatedCluster) -> None:
     async with QuorumDevice("device", address=pair.address(1)) as device:
         view = await device.next_view()
         await device.cast(True, view)
@@ -395,7 +395,7 @@ async def test_cancel_unregisters_device(autojump_clock, pair: SimulatedCluster)
     assert await flags(pair) & (REGISTERED | CAST) == NONE
 
 
-async def test_cancelling_at_any_point_unregisters(autojump_clock, pair: SimulatedCluster) -> None:
+async def test_cancelled_run_always_unregisters_device(autojump_clock, pair: SimulatedCluster) -> None:
     """No registration may be left behind.
 
     Cancel at the first checkpoint, then the second, and so on, until the device gets as far as voting.
@@ -575,7 +575,7 @@ async def test_registration_is_retried_if_daemon_is_busy(
         assert await flags(pair) & (REGISTERED | MASTER_WINS) == REGISTERED | MASTER_WINS
 
 
-async def test_rename_raises_timeout_if_not_confirmed(
+async def test_rename_times_out_if_corosync_ignores_it(
     autojump_clock, short_timeout_pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def unheard(*_: Any) -> None:
@@ -595,7 +595,7 @@ async def test_rename_raises_timeout_if_not_confirmed(
         (lambda handle: handle.qdevice_update("device", "theirs"), InvalidParam, "is now 'theirs', not"),
     ],
 )
-async def test_raises_if_another_client_changes_device(
+async def test_raises_if_device_is_renamed_or_unregistered(
     autojump_clock,
     pair: SimulatedCluster,
     foreign: Callable[[Votequorum], Awaitable[None]],
@@ -615,7 +615,7 @@ async def test_raises_if_another_client_changes_device(
     assert re.search(text, str(raised))
 
 
-async def test_startup_errors(autojump_clock, pair: SimulatedCluster) -> None:
+async def test_run_qdevice_raises_if_it_cannot_start(autojump_clock, pair: SimulatedCluster) -> None:
     address = pair.address(1)
     async with QuorumDevice("device", address=address):
         refused = await _raised(lambda: run_qdevice("other", yes, address=address))

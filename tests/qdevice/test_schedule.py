@@ -53,7 +53,7 @@ def test_interval_is_at_most_a_third_of_timeout() -> None:
     assert made.due(60.0) == pytest.approx(101.0)
 
 
-def test_deadline_precedes_daemon_timeout() -> None:
+def test_vote_is_due_before_device_times_out() -> None:
     made = schedule()
     made.start_round(100.0)
     made.on_poll(101.0)
@@ -71,7 +71,7 @@ def test_sync_timeout_applies_after_ring_change() -> None:
     assert made.members == (1,)
 
 
-def test_sync_timeout_is_not_used_for_dead_device() -> None:
+def test_expired_device_ignores_sync_timeout() -> None:
     """corosync does not wait for a dead device during synchronization."""
     made = schedule()
     made.start_round(100.0)
@@ -91,7 +91,7 @@ def test_vote_expires_at_its_maximum_lifetime() -> None:
     assert not made.is_alive(100.0 + life)
 
 
-def test_duplicate_ring_is_ignored() -> None:
+def test_repeated_ring_id_does_not_reschedule_poll() -> None:
     made = schedule()
     made.start_round(100.0)
     made.on_poll(100.5)
@@ -100,7 +100,7 @@ def test_duplicate_ring_is_ignored() -> None:
     assert made.start_round(102.0).deadline == pytest.approx(109.5)
 
 
-def test_new_ring_invalidates_pending_vote() -> None:
+def test_new_membership_invalidates_pending_vote() -> None:
     made = schedule()
     voting_round = made.start_round(100.0)
     assert made.is_current(voting_round)

@@ -47,11 +47,11 @@ def test_notify_sends_key_value_pairs(tmp_path: Path, kind: str) -> None:
 
 
 @pytest.mark.parametrize("address", ["", "relative", "/no/such/socket", "@" + "x" * 200])
-def test_invalid_socket_is_ignored(address: str) -> None:
+def test_invalid_notify_socket_is_ignored(address: str) -> None:
     Notifier({"NOTIFY_SOCKET": address}).notify(READY="1")
 
 
-def test_full_socket_does_not_block(tmp_path: Path) -> None:
+def test_notify_does_not_block_if_socket_is_full(tmp_path: Path) -> None:
     address = str(tmp_path / "notify")
     with notify_socket(address):
         notifier = Notifier({"NOTIFY_SOCKET": address})
@@ -90,7 +90,7 @@ async def test_watchdog_pinged_twice_per_interval(
             notifications.recv(1)
 
 
-async def test_service_lifecycle_notifications(tmp_path: Path) -> None:
+async def test_systemd_is_notified_from_start_to_stop(tmp_path: Path) -> None:
     """Run the real command as a service, and check readiness, status, watchdog pings and SIGTERM handling."""
     address = str(tmp_path / "notify")
     environment = os.environ | {"NOTIFY_SOCKET": address, "WATCHDOG_USEC": "200000"}
@@ -119,7 +119,7 @@ async def test_service_lifecycle_notifications(tmp_path: Path) -> None:
                 await process.wait()
 
 
-def test_unit_file_settings() -> None:
+def test_unit_file_runs_valid_qdevice_command() -> None:
     unit = configparser.RawConfigParser(strict=False)
     unit.optionxform = str  # type: ignore[assignment]
     unit.read_string(UNIT.read_text())

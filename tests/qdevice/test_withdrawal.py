@@ -105,7 +105,7 @@ def reload(cluster: Cluster, config: Config) -> None:
     cluster[1].run(["corosync-cfgtool", "-R"], check=True)
 
 
-async def test_frozen_daemon_is_reported_on_exit(
+async def test_exit_reports_vote_left_in_hung_corosync(
     start_cluster: StartCluster,
 ) -> None:
     """The device cannot withdraw its vote, so `left_behind` says that corosync still counts it."""
@@ -239,7 +239,7 @@ async def test_reregistering_clears_cleanup_errors(
         assert device.left_behind == ()
 
 
-async def test_name_conflict_causes_no_cleanup_errors(autojump_clock, pair: SimulatedCluster) -> None:
+async def test_failed_registration_reports_no_cleanup_error(autojump_clock, pair: SimulatedCluster) -> None:
     async with await pair.connect(1) as other:
         await other.qdevice_register("other")
         device = QuorumDevice("device", address=pair.address(1))
@@ -276,7 +276,7 @@ async def test_device_is_unregistered_on_access_error(
     assert ["master_wins remains enabled" in sentence for sentence in device.left_behind] == [True] * refused
 
 
-async def test_leftover_vote_is_reported_on_access_error(
+async def test_failed_start_reports_vote_may_still_count(
     autojump_clock, devices_disallowed: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Votequorum, "qdevice_unregister", hanging)
@@ -310,7 +310,7 @@ async def device_with_leftovers(cluster: SimulatedCluster, monkeypatch: pytest.M
     return device
 
 
-async def test_failed_reconnect_keeps_cleanup_errors(
+async def test_unregister_error_survives_failed_reconnect(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     device = await device_with_leftovers(pair, monkeypatch)
@@ -321,7 +321,7 @@ async def test_failed_reconnect_keeps_cleanup_errors(
     assert device.left_behind == before
 
 
-async def test_daemon_exit_clears_cleanup_errors(
+async def test_unregister_warning_clears_if_corosync_dies(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     device = await device_with_leftovers(pair, monkeypatch)
@@ -331,7 +331,7 @@ async def test_daemon_exit_clears_cleanup_errors(
     assert device.left_behind == ()
 
 
-async def test_removing_device_clears_cleanup_errors(
+async def test_old_errors_clear_if_device_is_unconfigured(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Here another client has unregistered the device."""

@@ -69,7 +69,7 @@ def test_wraparound_preserves_messages(ends: tuple[Ring, Ring]) -> None:
     assert reader.read() is None
 
 
-def test_read_frees_space_in_full_ring(
+def test_read_frees_space_in_full_ring_buffer(
     ends: tuple[Ring, Ring],
 ) -> None:
     writer, reader = ends
@@ -242,7 +242,7 @@ def test_truncation_raises_without_sigbus(stem: str, part: str, steps: list[str]
         writer.unlink()
 
 
-def test_size_mismatch_is_rejected(stem: str) -> None:
+def test_opening_buffer_of_wrong_size_raises(stem: str) -> None:
     ring = Ring.create(stem, MESSAGE_SIZE)
     with pytest.raises(MessageError, match="word_size: expected 263168, got 3072"):
         Ring.open(stem, 1 << 20)
@@ -253,7 +253,7 @@ def test_size_mismatch_is_rejected(stem: str) -> None:
     ring.unlink()
 
 
-def test_ring_with_larger_alignment_can_be_opened(stem: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_open_accepts_ring_buffer_with_extra_pages(stem: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """libqb may round the size of a ring up to more than one page."""
     monkeypatch.setattr(buffer, "ring_words", functools.partial(ring_words, alignment=16 << 10))
     writer = Ring.create(stem, MESSAGE_SIZE)

@@ -79,7 +79,7 @@ def test_file_lease_does_not_block_opening(directory: Path) -> None:
         holder.kill()
 
 
-async def test_ring_in_different_directory_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_ring_buffers_must_share_one_directory(monkeypatch: pytest.MonkeyPatch) -> None:
     """Otherwise, we would read another connection's ring, and remove it along with our own."""
     names, given = ServerShm.names, list[dict[str, str]]()
 

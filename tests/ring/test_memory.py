@@ -44,7 +44,7 @@ async def victim(
             yield daemon, handle, directory / name
 
 
-async def test_truncated_file_raises_message_error(
+async def test_calls_raise_if_shm_file_is_truncated(
     victim: tuple[Daemon, Votequorum, Path],
 ) -> None:
     daemon, handle, path = victim

@@ -21,17 +21,17 @@ def rings_after(*events):
 
 
 @pytest.mark.parametrize("events", [(JOINED, INITIAL_RING), (INITIAL_RING, JOINED)], ids=["usual", "raced"])
-def test_first_ring_id_is_reported_once(events):
+def test_cpg_lock_gets_initial_ring_id_only_once(events):
     """The ring may arrive before or after the join."""
     # corosync sends the initial ring early if another process's join is delivered before ours.
     assert rings_after(*events, JOINED) == [RING]
 
 
-def test_ring_id_is_not_reported_before_joining():
+def test_cpg_lock_gets_no_ring_id_before_joining():
     assert rings_after(INITIAL_RING) == []
 
 
-async def test_close_does_not_raise_if_message_was_lost():
+async def test_closing_lock_ignores_lost_cpg_message():
     """Closing a `Cpg` reports a dropped message, but the lock protocol repeats its messages anyway."""
     group = LockGroup("lock", None)
     close = mock.AsyncMock(side_effect=FailedOperation("dropped"))

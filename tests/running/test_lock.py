@@ -252,7 +252,7 @@ few = settings(max_examples=20)
 
 @few
 @given(MESSAGES)
-def test_message_round_trip(message: Message) -> None:
+def test_lock_message_survives_encode_and_decode(message: Message) -> None:
     assert decode(encode(message)) == message
 
 
@@ -265,7 +265,7 @@ JSON = st.recursive(
 
 @few
 @given(MESSAGES, st.dictionaries(st.sampled_from(["says", "id", "ring", "sent", "terms"]), JSON))
-def test_decode_returns_none_or_valid_message(message: Message, changed: dict[str, object]) -> None:
+def test_corrupt_lock_message_decodes_safely(message: Message, changed: dict[str, object]) -> None:
     """A field with a random value may happen to be valid."""
     heard = decode(json.dumps(json.loads(encode(message)) | changed).encode())
     if heard is not None:
@@ -279,7 +279,7 @@ def test_decode_returns_none_or_valid_message(message: Message, changed: dict[st
 @example(b"[]")
 @example(b"\xff")
 @example(b"[" * 100_000)
-def test_decode_rejects_arbitrary_bytes(raw: bytes) -> None:
+def test_garbage_is_not_decoded_as_lock_message(raw: bytes) -> None:
     assert decode(raw) is None
 
 
@@ -296,7 +296,7 @@ def test_decode_rejects_arbitrary_bytes(raw: bytes) -> None:
     ],
     ids=str,
 )
-def test_decode_rejects_invalid_field(changed: dict[str, object]) -> None:
+def test_lock_message_with_invalid_field_is_rejected(changed: dict[str, object]) -> None:
     valid = encode(Message(next(iter(MessageKind)), "id", RingId(1, 4), 0, Terms(1, 1, 1)))
     assert decode(valid) is not None
     assert decode(json.dumps(json.loads(valid) | changed).encode()) is None
@@ -336,7 +336,7 @@ def test_unsafe_configuration_is_explained(info: NodeInfo | None, advice: str) -
     assert advice in unsafe_reason(info, NODELIST)
 
 
-async def test_takeover_after_holder_is_isolated(virtual_time) -> None:
+async def test_other_node_gets_lock_if_holder_is_isolated(virtual_time) -> None:
     """There is no real command here, so we release the permit as soon as it is revoked."""
     holders: list[int] = []
 

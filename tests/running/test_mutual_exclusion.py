@@ -29,7 +29,7 @@ def _format_failure(outcome: Outcome) -> str:
     return f"{end}\nseed {outcome.seed}, {outcome.scenario}: {outcome.violation}"
 
 
-def test_mutual_exclusion_and_liveness() -> None:
+def test_lock_is_exclusive_and_eventually_acquired() -> None:
     for seed in range(FIRST_SEED, FIRST_SEED + HISTORIES):
         outcome = history(seed)
         assert outcome.violation is None, _format_failure(outcome)

@@ -35,7 +35,7 @@ def cluster() -> Iterator[SimulatedClusterProxy]:
 
 
 @in_each_loop
-async def test_restart_waits_for_cleanup(
+async def test_task_restarts_only_after_its_cleanup(
     cluster: SimulatedClusterProxy, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO, "votequorum_ipc.running")
@@ -181,7 +181,7 @@ def test_watchdog_dumps_traceback(
     assert "most recent call first" in told
 
 
-def test_watchdog_kills_blocked_loop(
+def test_watchdog_kills_process_if_event_loop_hangs(
     cluster: SimulatedClusterProxy,
 ) -> None:
     """Without the watchdog, the process keeps running.
@@ -223,7 +223,7 @@ async def test_coroutine_object_raises_type_error() -> None:
         await run_while_quorate(called)  # type: ignore[arg-type]
 
 
-async def test_watchdog_requires_kernel_timers(
+async def test_raises_if_watchdog_timer_is_unavailable(
     cluster: SimulatedClusterProxy, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def denied(signum: int) -> None:

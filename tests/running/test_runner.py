@@ -85,7 +85,7 @@ async def test_lock_is_released_after_each_run() -> None:
 
 
 @in_each_loop
-async def test_task_is_stopped_at_deadline(near_deadline: float) -> None:
+async def test_task_is_cancelled_when_its_lock_expires(near_deadline: float) -> None:
     permit = ScriptedPermit(Permission(near_deadline, "for a moment"))
     assert await permit.run(None, "done") == "done"
     assert permit.heard == ["starts", "ended", "starts", "ended for good", "closed"]
@@ -99,7 +99,7 @@ async def test_task_is_not_started_after_deadline() -> None:
 
 
 @in_each_loop
-async def test_interrupted_task_is_restarted() -> None:
+async def test_task_restarts_if_it_raises_interrupted() -> None:
     permit = ScriptedPermit(YES)
     await permit.run(Interrupted(), "done")
     assert permit.heard == ["starts", "ended", "starts", "ended for good", "closed"]
@@ -113,7 +113,7 @@ async def test_log_shows_interruption_reason() -> None:
 
 
 @in_each_loop
-async def test_log_shows_corosync_timeout(near_deadline: float) -> None:
+async def test_stop_reason_is_logged_if_corosync_hangs(near_deadline: float) -> None:
     permit = ScriptedPermit(Permission(near_deadline, "yes"))
     await permit.run(None, "done")
     silence = "corosync did not respond in time; the other nodes may continue without this one"
@@ -148,7 +148,7 @@ async def test_lock_is_kept_if_task_cannot_be_stopped() -> None:
     assert permit.heard == ["starts", "closed"]
 
 
-async def test_repeated_reason_is_logged_once() -> None:
+async def test_repeated_reason_for_waiting_is_logged_once() -> None:
     """A detail that includes an elapsed time is different on every renewal."""
     undecided = [Permission(None, "quorum is unknown", f"for about {seconds} s") for seconds in range(3)]
     permit = ScriptedPermit(

@@ -55,7 +55,7 @@ def test_holder_subcommand_reports_lock_owner(cluster3: Cluster, tmp_path: Path)
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("event", EVENTS.values(), ids=lambda event: event.__name__.strip("_"))
-def test_takeover_after_each_fault(
+def test_lock_fails_over_safely_after_a_fault(
     event: Callable[[LockCluster, int], None], cluster3: Cluster, tmp_path: Path
 ) -> None:
     with lock_cluster(cluster3, tmp_path, STOP_WITHIN) as contenders:
@@ -169,7 +169,7 @@ def test_lock_is_refused_with_two_node_option(start_daemon: StartDaemon) -> None
 
 
 @pytest.mark.thorough
-def test_one_holder_remains_after_split_brain(start_cluster: StartCluster, tmp_path: Path) -> None:
+def test_one_lock_holder_remains_after_split_brain(start_cluster: StartCluster, tmp_path: Path) -> None:
     nodes = start_cluster(Config(nodes=(Node(1), Node(2)), quorum={"two_node": 1}))
     with lock_cluster(nodes, tmp_path, STOP_WITHIN, "--fenced") as contenders:
         first = contenders.holder()

@@ -22,7 +22,7 @@ FIRST_SEED = 7_000_000
 @pytest.mark.parametrize(
     "number", [*range(1, 7), *(pytest.param(each, marks=pytest.mark.thorough) for each in range(7, 12))]
 )
-def test_history_satisfies_invariants(number: int) -> None:
+def test_random_cluster_scenario_keeps_invariants(number: int) -> None:
     """`make soak` runs 10,000 others."""
     outcome = run(FIRST_SEED + number)
     assert outcome.violation is None, summary(outcome)
@@ -36,7 +36,7 @@ REGRESSION_SEEDS = {
 
 
 @pytest.mark.parametrize("seed", REGRESSION_SEEDS)
-def test_regression_seeds(seed: int) -> None:
+def test_seeds_that_once_found_bugs_now_pass(seed: int) -> None:
     assert run(seed).violation is None, REGRESSION_SEEDS[seed]
 
 
@@ -85,7 +85,7 @@ If that history stops finding the defect, the test tries the following ones. To 
 
 
 @pytest.mark.parametrize("name", DEFECTS)
-def test_injected_defect_is_detected(name: str) -> None:
+def test_simulation_detects_injected_bug(name: str) -> None:
     first = FIRST_SEED + FOUND_AT[name]
     for seed in range(first, first + 200):
         with DEFECTS[name]():

@@ -63,7 +63,7 @@ def test_parsed_corosync_conf_can_be_unpickled(release):
     assert conf.before_upgrade == current.before_upgrade
 
 
-def test_unpickled_report_can_be_replayed(release):
+def test_unpickled_check_report_matches_new_check(release):
     report = load(release["examples"]["report"])
     current = check(report.config)
     assert (report.exit_code, report.summary) == (current.exit_code, current.summary)

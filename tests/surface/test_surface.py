@@ -29,11 +29,11 @@ def test_no_breaking_changes():
         ("exit 2", "exit 1", "removed: votequorum-ipc status, not quorate: exit 2"),
     ],
 )
-def test_breaking_change_is_detected(line, instead, said):
+def test_removed_or_narrowed_api_is_detected(line, instead, said):
     found = breaks(signatures(BEFORE), signatures(BEFORE.replace(line, instead)))
     assert said in "\n".join(found)
 
 
-def test_additions_are_compatible():
+def test_adding_to_api_is_not_a_breaking_change():
     more = BEFORE.replace("size=...", "size=..., colour=...") + "votequorum_ipc.Other\n"
     assert list(breaks(signatures(BEFORE), signatures(more))) == []

@@ -20,7 +20,7 @@ def test_quorum_options_match_cluster_config():
     assert options == {*QuorumOptions.__annotations__}
 
 
-async def test_node_can_start_if_a_qdevice_is_late(mock_clock):
+async def test_node_starts_while_qdevice_poll_is_overdue(mock_clock):
     """A node can start while another node's quorum device is late with its poll."""
     async with (
         simulated_cluster(nodes=2, device=DeviceConfig(votes=1)) as cluster,

@@ -57,7 +57,7 @@ def test_cluster_methods_take_effect_immediately(open_cluster: Open) -> None:
         quorum.finalize()
 
 
-def test_partition_delivers_events() -> None:
+def test_threaded_cluster_delivers_partition_events() -> None:
     """The events have already arrived when `partition` returns."""
     with simulated_cluster_in_thread(nodes=3) as cluster, connected(cluster, 1) as votequorum:
         votequorum.trackstart(flags=TrackFlags.CHANGES_ONLY, timeout=30)
@@ -67,7 +67,7 @@ def test_partition_delivers_events() -> None:
     assert not quorum.quorate
 
 
-def test_reload_updates_config() -> None:
+def test_cluster_in_thread_can_reload_config() -> None:
     with simulated_cluster_in_thread(nodes=3) as cluster:
         cluster.reload(ClusterConfig.of(3, expected_votes=5))
         assert cluster.config == ClusterConfig.of(3, expected_votes=5)
@@ -75,7 +75,7 @@ def test_reload_updates_config() -> None:
             assert votequorum.getinfo(timeout=30).node_expected_votes == 5
 
 
-def test_error_propagates_to_caller() -> None:
+def test_error_in_cluster_thread_is_raised_in_caller() -> None:
     """The cluster keeps running."""
     with simulated_cluster_in_thread(nodes=2) as cluster:
         with pytest.raises(ValueError, match="no such node: 7"):
@@ -119,7 +119,7 @@ def test_calls_raise_after_cluster_has_stopped() -> None:
         Votequorum.initialize(address=address)
 
 
-def test_clusters_are_independent() -> None:
+def test_two_simulated_clusters_are_independent() -> None:
     with simulated_cluster_in_thread(nodes=2) as one, simulated_cluster_in_thread(nodes=2) as two:
         one.partition({1}, {2})
         assert [quorate(one, 1), quorate(two, 1)] == [False, True]
@@ -147,7 +147,7 @@ def test_no_thread_leak() -> None:
     assert set(threading.enumerate()) <= before
 
 
-def test_process_exits_when_parent_is_killed() -> None:
+def test_simulator_exits_when_parent_is_killed() -> None:
     program = (
         "import time\n"
         "from votequorum_ipc.testing import simulated_cluster_in_process\n"

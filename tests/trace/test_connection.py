@@ -46,7 +46,7 @@ def pairs(seen) -> list[tuple[int, int]]:
     return [(GETINFO.decode(c.request).nodeid, GETINFO_RESPONSE.decode(c.answer).nodeid) for c in calls]
 
 
-def test_calls_are_paired_after_ring_wraps(fake):
+def test_calls_are_paired_after_ring_buffer_wraps(fake):
     connection = watched(fake)
     for first in range(0, 3000, 10):
         for nodeid in range(first, first + 10):
@@ -68,7 +68,7 @@ def test_stalled_call_is_reported_once(fake):
 
 
 @pytest.mark.parametrize("count", [100, 1000])
-def test_overwritten_calls_are_reported(fake, count):
+def test_calls_lost_to_buffer_overrun_are_reported(fake, count):
     """The remaining calls are still paired with the right responses."""
     connection = watched(fake)
     for nodeid in range(count):
@@ -94,7 +94,7 @@ def test_calls_made_before_tracing_are_shown(fake):
     assert (call.at, pairs([call])) == (2, [(5, 5)])
 
 
-def test_earlier_calls_are_shown_after_response(fake):
+def test_trace_started_mid_call_waits_for_response(fake):
     """If tracing starts during a call, earlier calls are not reported until that call is answered."""
     fake.call(1)
     fake.request(2)
@@ -127,7 +127,7 @@ def test_unread_events_are_reported(fake):
     assert not [*connection.stalls(3)]
 
 
-def test_full_event_ring_is_reported(fake):
+def test_full_event_ring_buffer_is_reported(fake):
     """The report warns that corosync queues further events in memory."""
     connection = watched(fake)
     while fake.events.write(EXPECTEDVOTES_NOTIFICATION.encode(context=0, expected_votes=3)):
@@ -138,7 +138,7 @@ def test_full_event_ring_is_reported(fake):
 
 
 @pytest.mark.parametrize("size", [0, 2])
-def test_truncated_ring_header_raises(fake, size):
+def test_truncated_ring_buffer_header_raises(fake, size):
     connection = watched(fake)
     fake.call()
     os.truncate(fake.requests.paths[0], size)
@@ -161,7 +161,7 @@ def overwrite(fake: FakeConnection, file: int, garbage: bytes) -> None:
 
 
 @pytest.mark.parametrize("garbage", GARBAGE.values(), ids=GARBAGE)
-def test_corrupt_ring_header_raises(fake, garbage):
+def test_corrupt_ring_buffer_header_raises(fake, garbage):
     connection = watched(fake)
     fake.call()
     overwrite(fake, 0, garbage[:8])
@@ -170,7 +170,7 @@ def test_corrupt_ring_header_raises(fake, garbage):
 
 
 @pytest.mark.parametrize("garbage", GARBAGE.values(), ids=GARBAGE)
-def test_corrupt_ring_data_is_skipped(fake, garbage):
+def test_corrupt_ring_buffer_data_is_skipped(fake, garbage):
     """The loss is reported, and the next call is traced."""
     connection = watched(fake)
     fake.call(1)
@@ -195,7 +195,7 @@ def test_corrupt_message_is_shown_as_unknown(fake, garbage, capsys):
     assert summary.split() == ["1", "0", "test", "votequorum.unknown", "message"]
 
 
-def test_history_scan_is_bounded(fake, monkeypatch):
+def test_forged_chunks_do_not_slow_down_tracer(fake, monkeypatch):
     """A client must not be able to slow down the scan with forged chunks."""
     invented = struct.pack("=II16x", 16, CHUNK_COMMITTED)
     Path(fake.events.paths[1]).write_bytes((bytes(4) + invented * 512)[:-4])

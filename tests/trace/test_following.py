@@ -1,6 +1,6 @@
 from votequorum_ipc.trace import following, tracer
 
 
-def test_old_name_of_max_connections_still_exists():
+def test_max_connections_constant_keeps_its_old_alias():
     """The manual of release 98f369c0 documented this name."""
     assert following.MOST_CONNECTIONS == tracer.MAX_CONNECTIONS

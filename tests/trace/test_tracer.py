@@ -107,7 +107,7 @@ def empty_directory():
     shutil.rmtree(directory, ignore_errors=True)
 
 
-def test_rings_created_late_are_traced(monkeypatch, empty_directory):
+def test_ring_buffers_created_late_are_traced(monkeypatch, empty_directory):
     monkeypatch.setattr("votequorum_ipc.trace.discovery._RING_CREATION_TIMEOUT", DEADLINE)
     with Tracer(os.getpid()) as tracer:
         seen = tracer.poll()  # This returns after the tracer has examined the empty directory.
@@ -117,7 +117,8 @@ def test_rings_created_late_are_traced(monkeypatch, empty_directory):
     assert not troubles(seen, "was refused")
 
 
-def test_client_without_rings_is_shown_as_refused(monkeypatch, empty_directory):
+def test_refused_connection_is_reported(monkeypatch, empty_directory):
+    """A connection whose ring buffers never appear counts as refused."""
     monkeypatch.setattr("votequorum_ipc.trace.discovery._RING_CREATION_TIMEOUT", 0.1)
     with Tracer(os.getpid()) as tracer:
         until(tracer, lambda seen: troubles(seen, "was refused"))

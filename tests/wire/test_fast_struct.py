@@ -219,7 +219,7 @@ def trailing_lists(draw):
 
 @given(samples() | trailing_lists(), st.data())
 @settings(max_examples=300, deadline=None)
-def test_message_behaves_like_plain_struct(sample, data):
+def test_message_layout_parses_like_construct(sample, data):
     layout = request("random", 9, "req_random", *sample.fields)
     reference = c.Struct(*sample.reference, c.Terminated)
 
@@ -281,7 +281,7 @@ STREAM_FIELDS = {
 @pytest.mark.parametrize("kind", STREAM_FIELDS)
 @given(before=samples(nest=False), after=samples(nest=False), offset=st.sampled_from([0, 3]))
 @settings(max_examples=5, deadline=None)
-def test_fields_can_access_the_stream(kind, before, after, offset):
+def test_peek_and_tell_work_as_in_plain_struct(kind, before, after, offset):
     """A message behaves like a plain Struct that is given the right header, and has a stream of its own."""
     field, value = STREAM_FIELDS[kind]
     fields = [*before.fields, "tested" / field, "after" / FastStruct(*after.fields), "last" / c.Int32un]
@@ -330,7 +330,7 @@ def stream_at(offset, data=b""):
 
 @given(samples())
 @settings(max_examples=60, deadline=None)
-def test_copy_behaves_like_original(sample):
+def test_copied_struct_builds_and_parses_the_same(sample):
     """Compiling, copying and pickling work for our definitions whenever they work for construct's."""
     reference = c.Struct(*sample.reference)
     raw = reference.build(sample.values)

@@ -61,7 +61,7 @@ def test_parse_error_is_construct_error(raw, field):
         assert caught.value.field.endswith(field)
 
 
-def test_messages_can_be_parsed_with_select():
+def test_construct_select_picks_matching_message():
     """`construct.Select` picks the definition that matches the message."""
     either = c.Select(votequorum.GETINFO.construct, votequorum.SETVOTES.construct)
     assert either.parse(SETVOTES) == {"id": 2, "size": 24, "votes": 3, "nodeid": 2}
@@ -84,7 +84,7 @@ def test_message_can_be_embedded_in_struct():
     assert record.build(record.parse(built)) == built
 
 
-def test_parsed_lists_have_named_items():
+def test_parsed_node_list_entry_has_nodeid_attribute():
     raw = votequorum.QUORUM_NOTIFICATION.encode(quorate=1, context=0, node_list=[(7, 1)])
     assert votequorum.QUORUM_NOTIFICATION.construct.parse(raw).node_list[0].nodeid == 7
 
@@ -102,7 +102,7 @@ def test_parser_identifies_recorded_messages(service):
         assert definition.parse(definition.build(parsed)) == parsed
 
 
-def test_header_only_error_is_parsed():
+def test_error_response_without_body_is_parsed():
     refusal = struct.pack("=i4xi4xi4x", 0, 24, 7)
     assert quorum.MESSAGES.from_server.parse(refusal) == {"id": 0, "size": 24, "error": 7, "body": b""}
 
@@ -128,7 +128,7 @@ def test_decode_accepts_any_buffer():
     assert votequorum.GETINFO.decode(array.array("I", GETINFO)).nodeid == 1
 
 
-def test_unpickle_in_another_process():
+def test_message_unpickles_in_another_process():
     program = "import pickle, sys; print(pickle.load(sys.stdin.buffer))"
     pickled = pickle.dumps(votequorum.SETVOTES.decode(SETVOTES))
     done = subprocess.run([sys.executable, "-c", program], input=pickled, capture_output=True, check=True)
@@ -145,7 +145,7 @@ def test_layouts_can_be_defined_without_service():
     assert failure("no", 4, "no").is_failure
 
 
-def test_custom_message_is_identified(shop):
+def test_identify_recognizes_user_defined_messages(shop):
     order = shop.request("order", 0, "amount" / c.Int32ub)
     receipt = shop.response("order", 0, "text" / c.GreedyBytes)
     assert shop.layouts == (order, receipt)
@@ -161,7 +161,7 @@ def test_computed_fields_may_be_omitted(shop):
     assert layout.encode(numbers=[5, 6]) == struct.pack("=i4xi4x", 1, 20) + b"M\x02\x05\x06"
 
 
-def test_size_dependent_field_needs_explicit_size(shop):
+def test_encode_needs_size_if_a_field_uses_it(shop):
     layout = shop.request("blob", 1, "data" / c.Bytes(c.this.size - 16))
     assert layout.decode(layout.encode(size=18, data=b"ab")).data == b"ab"
     with pytest.raises(InvalidParam, match=r"blob request\.data"):
@@ -218,7 +218,7 @@ def test_built_in_messages_can_be_copied(service, clone):
 
 
 @pytest.mark.parametrize("clone", [copy.deepcopy, pickled])
-def test_custom_message_can_be_copied(shop, clone):
+def test_parsed_message_supports_deepcopy_and_pickle(shop, clone):
     """construct cannot pickle a CString, but it can pickle what a CString has parsed."""
     layout = shop.request("note", 1, "text" / c.CString("utf8"))
     parsed = clone(shop.from_client.parse(layout.encode(text="a")))
@@ -232,7 +232,7 @@ def test_unpickling_undeclared_layout_raises(shop):
         pickle.loads(data)
 
 
-def test_shallow_copy_is_new_layout():
+def test_copying_a_message_definition_gives_new_object():
     assert copy.copy(votequorum.GETINFO) is not votequorum.GETINFO
 
 
@@ -257,7 +257,7 @@ def test_count_is_computed_in_compiled_struct():
         blob.build({"items": array.array("I", [1])})
 
 
-def test_fields_are_built_once(shop):
+def test_encode_evaluates_each_field_once(shop):
     """Only a field that reads the header makes us build a message twice."""
     serial = iter(range(5))
     fields = ["serial" / c.Rebuild(c.Int8un, lambda _: next(serial)), "rest" / c.RawCopy(c.GreedyBytes)]
@@ -270,7 +270,7 @@ def test_circular_size_is_rejected(shop):
         layout.encode()
 
 
-def test_numeric_buffer_is_encoded_as_bytes():
+def test_ctypes_integer_is_accepted_as_payload():
     class Scalar(ctypes.c_uint32):
         """A buffer with `__index__`, like `numpy.uint32`."""
 

@@ -13,27 +13,27 @@ from votequorum_ipc.wire import SERVICES, Kind, identify, quorum, setup, votequo
 from votequorum_ipc.wire.parts import parts, pieces
 
 
-def test_recorded_messages_are_identified():
+def test_message_type_is_identified_from_bytes():
     for service in SERVICES:
         for frame in load(service):
             if layout := layout_of(service, frame):
                 assert identify(service, frame.data, layout.kind is not Kind.REQUEST) is layout
 
 
-def test_header_only_error_is_identified():
+def test_header_only_response_is_identified_as_error():
     """A refusal must not be mistaken for the response with id 0."""
     refused = find("votequorum", "refusal", "unknown message")
     assert identify("quorum", refused.data, from_server=True) is setup.REFUSAL
 
 
-def test_unknown_id_or_service_is_rejected():
+def test_identify_rejects_unknown_id_or_service():
     with pytest.raises(MessageError, match="quorum has no request with id 99"):
         identify("quorum", b"\x63\0\0\0")
     with pytest.raises(InvalidParam, match="unknown service 'ring'"):
         identify("ring", b"\0\0\0\0")
 
 
-def test_field_offset():
+def test_offset_returns_byte_position_of_field():
     """A field that follows a list has no fixed offset."""
     assert votequorum.QDEVICE_POLL.offset("ring_id") == 280
     assert votequorum.QDEVICE_POLL.offset("ring_id.seq") == 288
@@ -70,13 +70,13 @@ def test_dump_omits_body_of_error_response():
     assert votequorum.GETINFO_RESPONSE.dump(answer.data).endswith("0018  … 296 unused bytes")
 
 
-def test_dump_of_wrong_message_raises():
+def test_hex_dump_of_wrong_message_type_raises():
     with pytest.raises(MessageError, match="getinfo request"):
         votequorum.GETINFO.dump(votequorum.TRACKSTOP.encode())
 
 
 @pytest.mark.parametrize("layout", [each for layouts in SERVICES.values() for each in layouts], ids=str)
-def test_layout_parts_are_contiguous(layout):
+def test_frame_fields_have_no_gaps_or_overlaps(layout):
     end = 0
     for part in parts(layout.construct):
         assert part.start == end
@@ -84,7 +84,7 @@ def test_layout_parts_are_contiguous(layout):
     assert end == layout.least_size
 
 
-def test_parsed_fields_are_contiguous():
+def test_field_offsets_in_a_frame_have_no_gaps():
     data = quorum.V1_NODELIST_NOTIFICATION.encode(
         ring_id=(1, 2), member_list=[1, 2, 3], joined_list=[3], left_list=[]
     )
@@ -99,5 +99,5 @@ def test_submodules_are_package_attributes():
     subprocess.run([sys.executable, "-c", program], check=True)
 
 
-def test_dir_lists_public_names():
+def test_dir_of_wire_package_lists_public_names():
     assert {"identify", "SERVICES", "votequorum", "cpg", "setup"} <= set(dir(wire))

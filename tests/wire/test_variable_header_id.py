@@ -32,7 +32,7 @@ def test_id_defaults_to_zero():
     assert OTHER.encode(text=b"a") == OTHER.construct.build({"text": b"a"}) == request(0, b"a")
 
 
-def test_out_of_range_id_is_rejected():
+def test_header_id_must_fit_in_int32():
     with pytest.raises(InvalidParam, match=r"^tick event\.id: expected int32"):
         TICK.encode(id=2**31, count=0)
 
@@ -59,7 +59,7 @@ def test_handshake_is_not_mistaken_for_a_request():
     assert wire.identify(MESSAGES, handshake.encode(max_msg_size=1)) is handshake
 
 
-def test_id_zero_is_an_ordinary_message():
+def test_response_with_id_0_is_not_a_refusal():
     """Elsewhere, a response with id 0 can mean that the request was refused."""
     assert wire.identify(MESSAGES, ACK.encode(id=0), from_server=True) is ACK
 

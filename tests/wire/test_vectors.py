@@ -98,7 +98,7 @@ def test_recorded_error_has_valid_header(service: str, frame: Frame) -> None:
 
 
 @parametrize([(service, frame) for service, frame in FRAMES if frame.message == REFUSAL])
-def test_refusal_has_id_0_and_no_body(service: str, frame: Frame) -> None:
+def test_generic_error_response_has_id_0_and_no_body(service: str, frame: Frame) -> None:
     assert (message_id(frame.data), len(frame.data)) == (0, 24)
     assert reply_error(frame.data) in OTHER_REFUSALS
 
@@ -187,7 +187,7 @@ def test_trackstop_without_tracking_succeeds() -> None:
     assert decoded("quorum", "trackstop response", "model 0, too early").error == CsErrorCode.OK
 
 
-def test_cmap_get_returns_whole_buffer() -> None:
+def test_cmap_get_response_is_zero_padded() -> None:
     answer = decoded("cmap", "get response", "with room")
     assert (answer.value_len, len(answer.value)) == (6, 64)
     assert answer.value.rstrip(b"\0") == b"node1"
@@ -203,7 +203,7 @@ def test_connection_response_contains_paths() -> None:
     assert sockets.request.removesuffix("control-votequorum") + "votequorum" == sockets.response
 
 
-def test_recorded_ring_header_is_parsed() -> None:
+def test_recorded_ring_buffer_header_is_parsed() -> None:
     (frame,) = (frame for frame in load("setup") if frame.message == "ring header")
     header = RING_HEADER.parse(frame.data)
     assert (header.write_pt, header.read_pt, header.ref_count, header.flow_control) == (8, 8, 2, 0)

@@ -53,9 +53,9 @@ We skip tests that start a new Python process, because imports take half a minut
 VM_TESTS = (
     "tests/ring/test_platform.py",
     "tests/ring/test_semaphore.py",
-    "tests/ipc/test_connection.py::test_unread_message_counts_return_to_zero",
-    "tests/ipc/test_connection.py::test_send_tolerates_corrupt_control_block",
-    "tests/ipc/test_connection.py::test_raw_request_to_each_service",
+    "tests/ipc/test_connection.py::test_ipc_queues_are_empty_after_reading_all",
+    "tests/ipc/test_connection.py::test_requests_succeed_despite_corrupt_control_file",
+    "tests/ipc/test_connection.py::test_every_service_answers_a_raw_request",
     "tests/against_corosync/test_calls.py::test_getinfo_matches_libvotequorum",
     "tests/against_corosync/test_calls.py::test_quorum_calls_match_libquorum",
     "tests/against_corosync/test_calls.py::test_events_match_libvotequorum",
@@ -162,7 +162,7 @@ CELLS = (
         "arm64",
         "qemu-aarch64",
         explained={
-            "tests/ring/test_semaphore.py::test_uncounted_waiter_is_still_woken": (
+            "tests/ring/test_semaphore.py::test_post_wakes_waiter_from_another_libc": (
                 "The test waits for arm64's futex system call number to appear in /proc, but under qemu-user "
                 "/proc shows the host's number."
             )

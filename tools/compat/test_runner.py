@@ -75,7 +75,7 @@ def test_generated_cli_script_is_runnable(tmp_path: Path) -> None:
     assert done.stdout.startswith("votequorum-ipc, version ")
 
 
-def test_read_junit_report(tmp_path: Path) -> None:
+def test_junit_report_is_parsed_into_test_results(tmp_path: Path) -> None:
     (tmp_path / "test_it.py").write_text(SUITE)
     report = tmp_path / "report.xml"
     command = [sys.executable, "-m", "pytest", "-q", "-c", "/dev/null", "--rootdir", str(tmp_path)]

@@ -32,7 +32,7 @@ def test_mutants_are_distinct() -> None:
     "change",
     ["`value < found` becomes `value <= found`", "`note(found)` becomes `pass`", "`True` becomes `False`"],
 )
-def test_mutation_operators(change: str) -> None:
+def test_expected_mutants_are_generated(change: str) -> None:
     assert f"least: {change}" in [each.name for each in mutants(SOURCE)]
 
 

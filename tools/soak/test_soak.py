@@ -35,7 +35,7 @@ def events(*numbers: int) -> list[list[object]]:
 
 
 @pytest.mark.parametrize("numbers", [(0, 1, 2, 3, 4, 5), (2, 3, 4, 5), (2, 4, 5), (5,)])
-def test_client_may_miss_events_before_trackstart(numbers: tuple[int, ...]) -> None:
+def test_events_before_trackstart_are_not_required(numbers: tuple[int, ...]) -> None:
     assert find_mismatch(events(*numbers), LOG, until=6, lost=False) is None
 
 
@@ -49,18 +49,18 @@ def test_client_may_miss_events_before_trackstart(numbers: tuple[int, ...]) -> N
         ((2, 4, 3, 5), False),  # two are swapped
     ],
 )
-def test_history_with_wrong_events_is_rejected(numbers: tuple[int, ...], lost: bool) -> None:
+def test_lost_or_reordered_events_are_detected(numbers: tuple[int, ...], lost: bool) -> None:
     """Missing, duplicated and reordered events are all detected."""
     assert find_mismatch(events(*numbers), LOG, until=6, lost=lost)
 
 
-def test_last_event_may_be_lost_in_crash() -> None:
+def test_event_log_check_tolerates_daemon_crash() -> None:
     assert find_mismatch(events(1, 2, 4), LOG, until=6, lost=True) is None
     # The daemon sent an event, but died before logging it.
     assert find_mismatch([*events(4, 5), ["quorum", "1.6", True, [1]]], LOG, until=6, lost=True) is None
 
 
-def test_client_may_miss_events_after_it_stops() -> None:
+def test_events_after_client_exit_are_not_required() -> None:
     assert find_mismatch(events(1, 2), LOG, until=3.5, lost=False) is None
     assert find_mismatch(events(1, 2), LOG, until=6, lost=False)
 

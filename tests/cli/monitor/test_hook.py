@@ -129,7 +129,7 @@ async def test_restart_between_polls_is_reported() -> None:
     assert [notice.event for notice in notices[:3]] == ["status", "lost", "status"]
 
 
-async def test_first_event_is_unknown_if_daemon_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_hook_reports_unknown_state_if_daemon_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
     device = DeviceConfig(votes=1, timeout=100_000, sync_timeout=100_000)
     notices: list[Notice] = []
     async with simulated_cluster(nodes=3, device=device) as cluster:
@@ -151,7 +151,7 @@ async def test_first_event_is_unknown_if_daemon_hangs(monkeypatch: pytest.Monkey
     assert notices[0].event == "unknown"
 
 
-async def test_pending_change_is_dropped_on_stop(log: Path) -> None:
+async def test_final_hook_gets_count_of_missed_changes(log: Path) -> None:
     """The final command sees it in QUORUM_DROPPED."""
     asked = trio.Event()
 
@@ -171,7 +171,7 @@ async def test_pending_change_is_dropped_on_stop(log: Path) -> None:
     assert log.read_text().splitlines() == ["stopped: 1"]
 
 
-async def test_status_is_unknown_without_provider(log: Path) -> None:
+async def test_status_is_unknown_without_quorum_provider(log: Path) -> None:
     async with simulated_cluster(nodes=1, provider="") as cluster, monitoring(cluster, LOG):
         await logged(log, "status: unknown")
 
@@ -305,7 +305,7 @@ async def test_monitor_exits_when_terminal_closes(log: Path) -> None:
         os.close(ours)
 
 
-async def test_sighup_without_terminal_is_ignored(log: Path) -> None:
+async def test_monitor_survives_sighup_without_terminal(log: Path) -> None:
     async with started(log) as (process, cluster):
         process.send_signal(signal.SIGHUP)
         cluster.kill(1)
@@ -322,7 +322,7 @@ async def test_sighup_without_terminal_is_ignored(log: Path) -> None:
         (["--exec", "'"], "--exec: No closing quotation"),
     ],
 )
-def test_usage_errors(arguments: list[str], complaint: str) -> None:
+def test_invalid_hook_options_are_usage_errors(arguments: list[str], complaint: str) -> None:
     result = run_cli("monitor", *arguments)
     assert result.returncode == 64
     assert complaint in " ".join(result.stderr.split())

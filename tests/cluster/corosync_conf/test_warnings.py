@@ -68,7 +68,7 @@ def test_error_points_to_trailing_comment(key: str, value: str) -> None:
 
 
 @pytest.mark.parametrize("value", ["db1  # old box", '"db1"'])
-def test_comment_or_quotes_in_name_cause_warning(value: str) -> None:
+def test_comment_or_quotes_in_node_name_cause_warning(value: str) -> None:
     """corosync treats a trailing comment or quotes as part of the node name."""
     conf_ = parse_corosync_conf(conf(3).replace("nodeid: 1", f"nodeid: 1\n        name: {value}"))
     assert conf_.cluster.nodes[0].name == value
