@@ -15,6 +15,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import inspect
+import math
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager
@@ -147,6 +148,14 @@ def fail_after(seconds: float) -> Iterator[None]:
     with backend.move_on_after(seconds) as scope:
         yield
     assert not scope.cancelled_caught, f"not done within {seconds:g} s"
+
+
+def expire(scope: Any) -> None:
+    """Make the innermost `move_on_after` scope time out now, instead of waiting for the clock."""
+    if backend.current().name == "blocking":
+        scope.deadline = scope._own_deadline = -math.inf
+    else:
+        scope.cancel()
 
 
 _QUIET_ITERATIONS = 5

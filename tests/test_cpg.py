@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 import pytest
 import trio
 
-from harness.backends import TASKS, all_backends, fail_after, settled, task_group
+from harness.backends import TASKS, all_backends, expire, fail_after, settled, task_group
 from harness.config import Config, Device
 from harness.daemon import Daemon
 from harness.waiting import DEADLINE, eventually
@@ -318,6 +318,7 @@ async def test_mcast_waits_for_cluster_sync(start_daemon):
 async def test_close_reports_unconfirmed_messages(socket_daemon, monkeypatch):
     """Leaving the block raises `Timeout` if the daemon has not read the last messages."""
     monkeypatch.setattr("votequorum_ipc.cpg._CLOSE_TIMEOUT", 0.01)
+    monkeypatch.setattr("votequorum_ipc.cpg._MARKER_DELAY", 0)  # It expires before any event has been read.
     with contextlib.ExitStack() as stack, pytest.raises(Timeout, match="last 2 messages"):  # noqa: PT012
         async with Cpg.initialize() as cpg:
             await cpg.join("group")
@@ -396,10 +397,11 @@ def cancelled_before_response(cpg):
     async def without_answer(codec, *arguments, **options):
         answer = await call(codec, *arguments, **options)
         if codec.request.name in ("join", "leave"):
+            expire(scope)
             await sleep(DEADLINE)
         return answer
 
-    with pytest.MonkeyPatch.context() as patch, move_on_after(0.1) as scope:
+    with pytest.MonkeyPatch.context() as patch, move_on_after(DEADLINE) as scope:
         patch.setattr(cpg, "_call", without_answer)
         yield
     assert scope.cancelled_caught

@@ -261,6 +261,7 @@ class Cpg(Handle[CpgEvent]):
         with move_on_after(seconds) as scope:
             yield
         if scope.cancelled_caught:
+            self._discard_queued_events()  # Don't count messages that have come back but were not read yet.
             raise Timeout(
                 f"{self._describe_pending()}: corosync {problem} for {seconds:g} s; "
                 "call finalize() to wait longer"
