@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import collections
 import contextlib
 import errno
 import functools
@@ -12,6 +13,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -22,6 +24,7 @@ from tests.running.support import shorten_timeouts
 from votequorum_ipc import InvalidParam, run_while_quorate
 from votequorum_ipc._runtime.backend import shielded, sleep
 from votequorum_ipc.node.failover import FailoverTimes
+from votequorum_ipc.running import coroutine
 from votequorum_ipc.running.rules import Contender
 from votequorum_ipc.testing import SimulatedClusterProxy, simulated_cluster_in_thread
 
@@ -136,24 +139,36 @@ def test_task_restarts_after_catching_cancellation(cluster: SimulatedClusterProx
     assert asyncio.run(run_while_quorate(work, address=cluster.address(1))) == 2
 
 
-BLOCKS = """
+HELD_KILL_TIMER = """
+import signal
+from votequorum_ipc.running import coroutine
+
+class HeldTimer(coroutine.KillTimer):
+    def __init__(self, number):
+        super().__init__(number)
+        if number == signal.SIGKILL:
+            deadlines = []
+            arm, self.set = self.set, deadlines.append
+            signal.signal(signal.SIGUSR1, lambda *_: arm(deadlines[-1]))
+
+coroutine.KillTimer = HeldTimer
+"""
+"""Delays arming the kill timer until SIGUSR1. Otherwise, SIGKILL would race with the traceback."""
+
+BLOCKS = f"""
 import sys, trio
 from votequorum_ipc import run_while_quorate
 
 async def work():
     print("blocks", flush=True)
     sys.stdin.read()
-
-# On a busy machine, this process may not get a CPU in time to print the traceback.
-from votequorum_ipc.running import coroutine
-coroutine._TRACEBACK_LEAD_TIME = 1
-
+{HELD_KILL_TIMER}
 trio.run(lambda: run_while_quorate(
     work, address=sys.argv[1], stop_within=0.1, watchdog=sys.argv[2] == "watchdog"))
 """
 
 
-IGNORES_CANCELLATION = """
+IGNORES_CANCELLATION = f"""
 import sys, trio
 from votequorum_ipc import run_while_quorate
 
@@ -161,9 +176,25 @@ async def work():
     print("works", flush=True)
     with trio.CancelScope(shield=True):
         await trio.sleep_forever()
-
+{HELD_KILL_TIMER}
 trio.run(lambda: run_while_quorate(work, address=sys.argv[1], stop_within=0.1))
 """
+
+
+def assert_killed_after_printing(process: subprocess.Popen[str], text: str) -> None:
+    assert any(text in line for line in process.stderr)
+    process.send_signal(signal.SIGUSR1)
+    assert process.wait(DEADLINE) == -signal.SIGKILL
+
+
+def test_traceback_is_due_before_kill(monkeypatch: pytest.MonkeyPatch) -> None:
+    timers = collections.defaultdict(mock.Mock)
+    monkeypatch.setattr(coroutine, "KillTimer", timers.__getitem__)
+    monkeypatch.setattr(coroutine, "faulthandler", mock.Mock())
+    with coroutine._open_watchdog(stop_within=5) as set_deadline:
+        set_deadline(100)
+    timers[signal.SIGRTMAX].set.assert_called_once_with(pytest.approx(104.9))
+    timers[signal.SIGKILL].set.assert_called_once_with(105)
 
 
 def test_watchdog_dumps_traceback(
@@ -176,9 +207,7 @@ def test_watchdog_dumps_traceback(
         assert process.stdout
         process.stdout.readline()
         cluster.partition({1}, {2, 3})
-        _, told = process.communicate(timeout=DEADLINE)
-    assert process.returncode == -signal.SIGKILL
-    assert "most recent call first" in told
+        assert_killed_after_printing(process, "most recent call first")
 
 
 def test_watchdog_kills_process_if_event_loop_hangs(
@@ -199,8 +228,7 @@ def test_watchdog_kills_process_if_event_loop_hangs(
 
     shorten_timeouts(cluster)
     with blocked("no watchdog") as unguarded, blocked("watchdog") as guarded:
-        assert guarded.wait(DEADLINE) == -signal.SIGKILL
-        assert 'File "<string>", line 7 in work' in guarded.stderr.read()
+        assert_killed_after_printing(guarded, 'File "<string>", line 7 in work')
         assert unguarded.poll() is None
 
 
