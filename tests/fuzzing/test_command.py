@@ -9,6 +9,7 @@ import sys
 
 import pytest
 
+from harness.waiting import DEADLINE
 from votequorum_ipc.addresses import abstract
 from votequorum_ipc.fuzzing import command, serving
 from votequorum_ipc.wire import ServiceMessages
@@ -55,7 +56,8 @@ def test_long_server_output_is_shortened() -> None:
     assert len(note) < 1000
 
 
-def test_server_exits_cleanly_on_sigterm() -> None:
+def test_server_exits_cleanly_on_sigterm(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(command, "STOP_TIMEOUT", DEADLINE)
     tidy = "signal.signal(signal.SIGTERM, lambda *_: sys.exit(5))\n"
     with serving(program(tidy), f"@{NAME}") as process:
         pass

@@ -28,7 +28,6 @@ class Connection:
     def __init__(self, setup):
         """Perform the handshake."""
         self.setup = setup
-        setup.settimeout(0.1)
         with contextlib.suppress(OSError):
             setup.recv(24)
         self.size = 1 << 20
@@ -74,13 +73,19 @@ def answer(request):
 listener = socket.socket(socket.AF_UNIX)
 listener.bind(abstract(sys.argv[1]))
 listener.listen()
+accepted = []
 connections = []
 while True:
-    ready, _, _ = select.select([listener, *(s for c in connections for s in (c.setup, c.requests))], [], [])
+    sockets = [sock for connection in connections for sock in (connection.setup, connection.requests)]
+    ready, _, _ = select.select([listener, *accepted, *sockets], [], [])
     if listener in ready:
-        connections.append(Connection(listener.accept()[0]))
+        accepted.append(listener.accept()[0])
     for connection in [*connections]:
         if connection.setup in ready:
             connections.remove(connection)
         elif connection.requests in ready:
             connection.serve()
+    for setup in [*accepted]:
+        if setup in ready:
+            accepted.remove(setup)
+            connections.append(Connection(setup))
