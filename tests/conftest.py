@@ -33,6 +33,7 @@ import tests.dependencies  # noqa: F401
 # isort: split
 import contextlib
 import gc
+import math
 import os
 import signal
 from collections.abc import Callable, Generator, Iterator, Sequence
@@ -325,3 +326,15 @@ def blocking_clock(monkeypatch: pytest.MonkeyPatch) -> BlockingClock:
 def long_cmap_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     """Make quorum devices wait for their settings. By default, they continue without them if cmap is slow."""
     monkeypatch.setattr("votequorum_ipc.qdevice.settings._READ_TIMEOUT", DEADLINE)
+
+
+@pytest.fixture
+def no_withdrawal_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make quorum devices wait until they are unregistered. By default, they give up after one second."""
+    monkeypatch.setattr("votequorum_ipc.qdevice.withdrawal.STEP_TIMEOUT", math.inf)
+
+
+@pytest.fixture
+def no_supervisor_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Wait until the supervisor has stopped its command. By default, a late supervisor counts as hung."""
+    monkeypatch.setattr("votequorum_ipc._process.supervised._STOP_MARGIN", math.inf)

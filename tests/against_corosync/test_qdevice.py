@@ -54,6 +54,8 @@ from votequorum_ipc import (
 from votequorum_ipc.qdevice import Ballot, QuorumDevice, Timeouts, View, Vote, run_qdevice
 from votequorum_ipc.qdevice.run import CHANGED
 
+pytestmark = pytest.mark.usefixtures("no_withdrawal_timeout")
+
 TIMEOUT = 1.5
 """quorum.device.timeout of the daemon whose device falls silent, in seconds."""
 

@@ -155,7 +155,7 @@ def test_forked_child_does_not_deadlock_on_handle(any_shm_daemon):
         pid = os.fork()
         if pid == 0:
             try:
-                vq.getinfo(timeout=1)
+                vq.getinfo(timeout=DEADLINE)
             except BadHandle:
                 os._exit(0)
             finally:

@@ -71,7 +71,7 @@ def refused_without_a_loop(descriptors: int) -> bool:
 
 def test_running_out_of_fds_is_reported(daemon: Daemon) -> None:
     """`cluster_status` raises, and the watcher reports UNKNOWN until file descriptors are free."""
-    with assert_no_leaks(), blocking.watch_quorum() as watcher:
+    with assert_no_leaks(), blocking.watch_quorum(patience=None) as watcher:
         assert blocking.cluster_status(timeout=DEADLINE).quorate
         with limit_free_fds(0):
             with pytest.raises(Library, match="Too many open files"):
@@ -91,7 +91,7 @@ async def status(address):
     return (await cluster_status(address)).quorate
 
 async def watch(address):
-    async with watch_quorum(address) as watcher:
+    async with watch_quorum(address, patience=None) as watcher:
         return (await anext(watcher)).state.name
 
 async def main(address):
@@ -178,7 +178,7 @@ async def test_watcher_reports_running_out_of_fds(
     """Whatever the file descriptor limit, we either report a lost connection or report every change."""
     losses = 0
     while True:
-        async with await Votequorum.initialize() as other, watch_quorum() as watcher:
+        async with await Votequorum.initialize() as other, watch_quorum(patience=None) as watcher:
             with limit_free_fds(losses):
                 with trio.fail_after(DEADLINE):
                     view = await anext(watcher)

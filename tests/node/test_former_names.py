@@ -4,7 +4,7 @@ from votequorum_ipc import InfoFlags, explain, nodelist, overview
 from votequorum_ipc.testing import simulated_cluster
 
 
-async def test_moved_names_are_available_in_old_modules():
+async def test_moved_names_are_available_in_old_modules(autojump_clock):
     async with simulated_cluster(3) as cluster:
         moment = await overview.read_moment(cluster.address(1), link_seconds=60, server_uids=None)
     assert isinstance(moment, overview.Moment)

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-import signal
+import contextlib
+import math
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from itertools import pairwise
 from typing import Any, Literal, NoReturn
 
@@ -58,7 +59,7 @@ from votequorum_ipc import (
     watch_quorum,
 )
 from votequorum_ipc.ipc import Connection, exchange
-from votequorum_ipc.node import follow, liveness, poller, watch
+from votequorum_ipc.node import follow, liveness, poller, services, watch
 from votequorum_ipc.node.follow import Follower
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster
 
@@ -220,18 +221,31 @@ async def test_state_is_unknown_until_daemon_starts(
             assert found.error is None
 
 
+@pytest.fixture
+def running_clock() -> trio.testing.MockClock:
+    return trio.testing.MockClock(rate=1)
+
+
+@contextlib.contextmanager
+def hanging(daemon: Daemon, clock: trio.testing.MockClock) -> Iterator[None]:
+    """Freeze the daemon, and speed up the clock. A long timeout thus expires only inside this block."""
+    with daemon.frozen():
+        clock.rate = 10 * DEADLINE
+        yield
+        clock.rate = 1
+
+
 async def test_state_is_unknown_while_daemon_hangs(
-    start_daemon: StartDaemon,
+    start_daemon: StartDaemon, running_clock: trio.testing.MockClock
 ) -> None:
     daemon = start_daemon(Config(nodes=FIVE_VOTES))
     with daemon.namespace(), CVotequorum() as votequorum:
-        async with watch_quorum(patience=2) as watcher:
+        async with watch_quorum(patience=DEADLINE) as watcher:
             await until(watcher, lambda view: view.state is QUORATE)
-            daemon.signal(signal.SIGSTOP)
-            hung = await anext(watcher)
-            assert (hung.state, hung.changes, type(hung.error)) == (UNKNOWN, (), Timeout)
-            assert (await watcher.current()).state is UNKNOWN
-            daemon.signal(signal.SIGCONT)
+            with hanging(daemon, running_clock):
+                hung = await anext(watcher)
+                assert (hung.state, hung.changes, type(hung.error)) == (UNKNOWN, (), Timeout)
+                assert (await watcher.current()).state is UNKNOWN
             *_, view = await until(watcher, lambda view: not is_unknown(view))
             assert (view.state, view.error) == (QUORATE, None)
             # corosync may form a new membership after a pause, but the connection is the same.
@@ -281,12 +295,12 @@ async def test_quorum_is_rechecked_after_system_suspend(
 
 
 async def test_state_is_unknown_if_connect_hangs(
-    start_daemon: StartDaemon,
+    start_daemon: StartDaemon, running_clock: trio.testing.MockClock
 ) -> None:
     daemon = start_daemon(Config())
     with assert_no_leaks(), daemon.namespace():
-        async with watch_quorum(patience=2) as watcher:
-            with daemon.frozen():
+        async with watch_quorum(patience=DEADLINE) as watcher:
+            with hanging(daemon, running_clock):
                 view = await anext(watcher)
                 assert (view.state, type(view.error)) == (UNKNOWN, Timeout)
             views = await until(watcher, lambda view: not is_unknown(view))
@@ -457,6 +471,9 @@ async def test_watcher_uses_few_connections_and_requests(
     shm_daemon: Daemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A watcher holds four connections. A query costs one request per member, plus six."""
+    # Don't repeat slow requests on a new connection.
+    monkeypatch.setattr(follow, "ATTEMPT_TIMEOUTS", (math.inf,))
+    monkeypatch.setitem(services.Reconnecting.__init__.__kwdefaults__, "limits", ())
     before = open_resources()
     async with watch_quorum(patience=DEADLINE) as watcher, await Votequorum.initialize() as other:
         await other.getinfo()
@@ -487,7 +504,7 @@ async def test_watcher_uses_few_connections_and_requests(
 # --- with the simulator ---
 
 
-async def test_watcher_limits_requests_on_membership_change(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_watcher_limits_requests_on_membership_change(autojump_clock, monkeypatch: pytest.MonkeyPatch) -> None:
     """A membership change costs one request per member, plus six."""
     prepared, requests = Connection._new_call, 0
 
@@ -508,7 +525,7 @@ async def test_watcher_limits_requests_on_membership_change(monkeypatch: pytest.
     assert (len(view.members), requests) == (16, 16 + 6)
 
 
-async def test_setexpected_costs_one_request_per_node(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_setexpected_costs_one_request_per_node(autojump_clock, monkeypatch: pytest.MonkeyPatch) -> None:
     """The watcher sends one request for each of the 16 nodes, and six more."""
     prepared, requests = Connection._new_call, 0
 
@@ -915,7 +932,7 @@ async def test_repeated_partitions_and_restarts_are_seen(transport: Literal["shm
 
 @pytest.mark.parametrize("refusal", [NotSupported, InvalidParam], ids=["corosync 2.4", "corosync 3.0"])
 async def test_watcher_supports_old_corosync_versions(
-    monkeypatch: pytest.MonkeyPatch, refusal: type[CsError]
+    autojump_clock, monkeypatch: pytest.MonkeyPatch, refusal: type[CsError]
 ) -> None:
     """Old versions have neither quorum model 1 nor the statistics map."""
     initialize_quorum, initialize_cmap = Quorum.initialize, Cmap.initialize

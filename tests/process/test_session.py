@@ -19,6 +19,8 @@ from tests.cli.command import ENVIRONMENT
 from tests.process.support import alive
 from votequorum_ipc._process.session import SessionCommand
 
+pytestmark = pytest.mark.usefixtures("no_supervisor_timeout")
+
 DAEMON = "mkfifo fifo; (setsid sh -c 'echo $$ > fifo; exec sleep 60' &); cat fifo > pid"
 """Starts an orphan in a new session, and writes its pid to a file."""
 
@@ -148,8 +150,11 @@ def run_in_namespaces(options, program, tmp_path):
 
 
 CANCEL_A_COMMAND = """
-import os, pathlib, trio
+import math, os, pathlib, trio
+from votequorum_ipc._process import supervised
 from votequorum_ipc._process.session import SessionCommand
+
+supervised._STOP_MARGIN = math.inf
 
 async def main():
     print((await SessionCommand("true").run(30, {{}})).detail)

@@ -85,9 +85,8 @@ async def test_command_gets_qdevice_env_variables(tmp_path: Path, monkeypatch: p
     assert not any(line.startswith("NOTIFY_SOCKET") for line in environment)
 
 
-async def test_timeout_kills_command_and_its_children(
-    mock_clock: trio.testing.MockClock, tmp_path: Path
-) -> None:
+@pytest.mark.usefixtures("no_supervisor_timeout")
+async def test_timeout_kills_command_and_its_children(mock_clock: trio.testing.MockClock, tmp_path: Path) -> None:
     text = f"sleep 1000 & echo $! > {tmp_path}/child; echo $$ > {tmp_path}/parent; wait"
     command = Command(text, timeout=DEADLINE, shell=True)
     outcome = await time_out(command, mock_clock, lambda: text_of(tmp_path / "parent"))
@@ -97,11 +96,8 @@ async def test_timeout_kills_command_and_its_children(
         await eventually_async(lambda pid=pid: not alive(pid))  # type: ignore[misc]
 
 
-async def test_timeout_escalates_to_sigkill(
-    mock_clock: trio.testing.MockClock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    # On a busy machine, the supervisor may send SIGKILL late.
-    monkeypatch.setattr("votequorum_ipc._process.supervised._STOP_MARGIN", DEADLINE)
+@pytest.mark.usefixtures("no_supervisor_timeout")
+async def test_timeout_escalates_to_sigkill(mock_clock: trio.testing.MockClock, tmp_path: Path) -> None:
     text = f"trap '' TERM; echo $$ > {tmp_path}/pid; while :; do sleep 0.01; done"
     command = Command(text, timeout=DEADLINE, shell=True)
     outcome = await time_out(command, mock_clock, lambda: text_of(tmp_path / "pid"))
@@ -109,9 +105,8 @@ async def test_timeout_escalates_to_sigkill(
     assert not alive(int((tmp_path / "pid").read_text()))
 
 
-async def test_timeout_kills_child_in_new_process_group(
-    mock_clock: trio.testing.MockClock, tmp_path: Path
-) -> None:
+@pytest.mark.usefixtures("no_supervisor_timeout")
+async def test_timeout_kills_child_in_new_process_group(mock_clock: trio.testing.MockClock, tmp_path: Path) -> None:
     text = f"timeout 1000 sh -c 'echo $$ > {tmp_path}/child; exec sleep 1000'; true"
     await time_out(
         Command(text, timeout=DEADLINE, shell=True), mock_clock, lambda: text_of(tmp_path / "child")
@@ -119,6 +114,7 @@ async def test_timeout_kills_child_in_new_process_group(
     await eventually_async(lambda: not alive(int((tmp_path / "child").read_text())))
 
 
+@pytest.mark.usefixtures("no_supervisor_timeout")
 async def test_cancel_kills_child_in_new_process_group(tmp_path: Path) -> None:
     text = f"timeout 60 sh -c 'echo $$ > {tmp_path}/child; exec sleep 60'; true"
     command = Command(text, timeout=60, shell=True)
@@ -129,6 +125,7 @@ async def test_cancel_kills_child_in_new_process_group(tmp_path: Path) -> None:
     await eventually_async(lambda: not alive(int((tmp_path / "child").read_text())))
 
 
+@pytest.mark.usefixtures("no_supervisor_timeout")
 async def test_cancellation_waits_until_command_exits(tmp_path: Path) -> None:
     async with trio.open_nursery() as nursery:
         command = Command(f"echo $$ > {tmp_path}/pid; sleep 1000", timeout=1000, shell=True)
@@ -159,6 +156,7 @@ async def test_command_is_rerun_if_result_is_stale(
 
 
 @pytest.mark.parametrize(("elapsed", "in_time"), [(4_500, True), (5_500, False)])
+@pytest.mark.usefixtures("no_supervisor_timeout")
 async def test_command_is_killed_before_vote_deadline(
     mock_clock: trio.testing.MockClock, tmp_path: Path, elapsed: float, in_time: bool
 ) -> None:

@@ -18,6 +18,8 @@ from votequorum_ipc.testing import DeviceConfig, simulated_cluster_in_thread
 
 from .support import CAST, REGISTERED, yes
 
+pytestmark = pytest.mark.usefixtures("long_cmap_timeout", "no_supervisor_timeout", "no_withdrawal_timeout")
+
 in_each_loop = all_backends(without={"blocking": TASKS}, uvloop=True)
 
 

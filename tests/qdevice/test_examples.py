@@ -371,6 +371,7 @@ def run_in_process(monkeypatch: pytest.MonkeyPatch, name: str, *arguments: str) 
 
 
 @pytest.mark.parametrize("name", NAMES)
+@pytest.mark.usefixtures("no_withdrawal_timeout")
 def test_example_unregisters_device_on_sigterm(
     name: str, witness: Service, redis: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

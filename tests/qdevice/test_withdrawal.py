@@ -67,7 +67,7 @@ async def hanging(*_: Any) -> None:
 # --- with a real corosync ---
 
 
-@pytest.mark.usefixtures("long_cmap_timeout")
+@pytest.mark.usefixtures("long_cmap_timeout", "no_withdrawal_timeout")
 async def test_vote_withdrawn_after_reload(
     start_cluster: StartCluster, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -83,7 +83,8 @@ async def test_vote_withdrawn_after_reload(
         # corosync rejects a one-vote device if there are only two expected votes.
         reload(pair, replace(config, quorum={"expected_votes": 2}))
         await eventually_async(lambda: log_times(pair[1], "disabling quorum device operations"))
-        with pytest.raises(Access, match="must exceed"):
+        # The device reconnects to cmap if a response is slow.
+        with pair[1].namespace(), pytest.raises(Access, match="must exceed"):
             await device.cast(True)
         await device.__aexit__(None, None, None)
         assert (await one.info()).flags & ALL_FLAGS == NONE
@@ -120,6 +121,7 @@ async def test_exit_reports_vote_left_in_hung_corosync(
     assert "no response" in left
 
 
+@pytest.mark.usefixtures("no_withdrawal_timeout")
 async def test_cancelled_registration_is_undone(
     start_cluster: StartCluster,
 ) -> None:

@@ -45,7 +45,7 @@ def test_kill_reason_is_escaped(cluster: SimulatedClusterProxy, caplog: pytest.L
 @all_backends()
 async def test_node_name_in_quorum_notice_is_escaped(cluster: SimulatedClusterProxy) -> None:
     cluster.kill(2, 3)
-    async with watch_quorum(cluster.address(1)) as watcher:
+    async with watch_quorum(cluster.address(1), patience=None) as watcher:
         notices = [*NoticeTracker().of_view(await watcher.current())]
     assert f"two{SHOWN}, three are missing" in notices[-1].cause
 

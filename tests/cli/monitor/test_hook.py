@@ -129,7 +129,9 @@ async def test_restart_between_polls_is_reported() -> None:
     assert [notice.event for notice in notices[:3]] == ["status", "lost", "status"]
 
 
-async def test_hook_reports_unknown_state_if_daemon_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_hook_reports_unknown_state_if_daemon_hangs(
+    autojump_clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
     device = DeviceConfig(votes=1, timeout=100_000, sync_timeout=100_000)
     notices: list[Notice] = []
     async with simulated_cluster(nodes=3, device=device) as cluster:
@@ -210,6 +212,7 @@ async def test_full_queue_drops_oldest_changes(log: Path, monkeypatch: pytest.Mo
         await logged(log, "status: 0", "quorum: 4", "quorum: 0")
 
 
+@pytest.mark.usefixtures("no_supervisor_timeout")
 async def test_hook_is_killed_on_timeout(log: Path) -> None:
     """The command for the next change still runs."""
     async with (
@@ -284,7 +287,7 @@ async def test_hook_gets_json_on_stdin(log: Path, memfd: str, monkeypatch: pytes
 async def started(log: Path, **how: Any) -> AsyncIterator[tuple[Started, SimulatedCluster]]:
     """Start `monitor` in a subprocess. Once it has run its first command, yield it and its cluster."""
     async with simulated_cluster(nodes=1) as cluster:
-        words = ("monitor", "--json", "--exec", LOG, "--shell", "--on", "quorum")
+        words = ("monitor", "--json", "--exec", LOG, "--shell", "--on", "quorum", "--patience", str(DEADLINE))
         with start(*words, "--address", cluster.address(1), more={"LOG": str(log)}, **how) as process:
             await logged(log, "status: quorate")
             yield process, cluster
