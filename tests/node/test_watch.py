@@ -504,7 +504,9 @@ async def test_watcher_uses_few_connections_and_requests(
 # --- with the simulator ---
 
 
-async def test_watcher_limits_requests_on_membership_change(autojump_clock, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_watcher_limits_requests_on_membership_change(
+    autojump_clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """A membership change costs one request per member, plus six."""
     prepared, requests = Connection._new_call, 0
 
@@ -525,7 +527,9 @@ async def test_watcher_limits_requests_on_membership_change(autojump_clock, monk
     assert (len(view.members), requests) == (16, 16 + 6)
 
 
-async def test_setexpected_costs_one_request_per_node(autojump_clock, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_setexpected_costs_one_request_per_node(
+    autojump_clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The watcher sends one request for each of the 16 nodes, and six more."""
     prepared, requests = Connection._new_call, 0
 

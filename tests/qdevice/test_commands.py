@@ -86,7 +86,9 @@ async def test_command_gets_qdevice_env_variables(tmp_path: Path, monkeypatch: p
 
 
 @pytest.mark.usefixtures("no_supervisor_timeout")
-async def test_timeout_kills_command_and_its_children(mock_clock: trio.testing.MockClock, tmp_path: Path) -> None:
+async def test_timeout_kills_command_and_its_children(
+    mock_clock: trio.testing.MockClock, tmp_path: Path
+) -> None:
     text = f"sleep 1000 & echo $! > {tmp_path}/child; echo $$ > {tmp_path}/parent; wait"
     command = Command(text, timeout=DEADLINE, shell=True)
     outcome = await time_out(command, mock_clock, lambda: text_of(tmp_path / "parent"))
@@ -106,7 +108,9 @@ async def test_timeout_escalates_to_sigkill(mock_clock: trio.testing.MockClock, 
 
 
 @pytest.mark.usefixtures("no_supervisor_timeout")
-async def test_timeout_kills_child_in_new_process_group(mock_clock: trio.testing.MockClock, tmp_path: Path) -> None:
+async def test_timeout_kills_child_in_new_process_group(
+    mock_clock: trio.testing.MockClock, tmp_path: Path
+) -> None:
     text = f"timeout 1000 sh -c 'echo $$ > {tmp_path}/child; exec sleep 1000'; true"
     await time_out(
         Command(text, timeout=DEADLINE, shell=True), mock_clock, lambda: text_of(tmp_path / "child")

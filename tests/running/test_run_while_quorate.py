@@ -140,7 +140,7 @@ def test_task_restarts_after_catching_cancellation(cluster: SimulatedClusterProx
 
 
 HELD_KILL_TIMER = """
-import signal
+import signal, threading
 from votequorum_ipc.running import coroutine
 
 class HeldTimer(coroutine.KillTimer):
@@ -149,8 +149,14 @@ class HeldTimer(coroutine.KillTimer):
         if number == signal.SIGKILL:
             deadlines = []
             arm, self.set = self.set, deadlines.append
-            signal.signal(signal.SIGUSR1, lambda *_: arm(deadlines[-1]))
 
+            def arm_on_signal():
+                signal.sigwait([signal.SIGUSR1])
+                arm(deadlines[-1])
+
+            threading.Thread(target=arm_on_signal, daemon=True).start()
+
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
 coroutine.KillTimer = HeldTimer
 """
 """Delays arming the kill timer until SIGUSR1. Otherwise, SIGKILL would race with the traceback."""
