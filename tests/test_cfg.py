@@ -188,7 +188,7 @@ async def test_reload_accepts_only_valid_config(start_daemon: StartDaemon) -> No
         await cfg.reopen_log_files()
 
 
-async def test_bad_config_raises_on_old_corosync(monkeypatch):
+async def test_reloading_bad_config_raises_invalid_param(monkeypatch):
     """Old daemons report a syntax error as CS_ERR_LIBRARY, but `Library` means a lost connection."""
     responses = [status(wire.RELOAD_CONFIG_RESPONSE, CsErrorCode.LIBRARY)]
 

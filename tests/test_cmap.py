@@ -106,7 +106,7 @@ async def test_set_rejects_float_out_of_range(any_shm_daemon):
             await cmap.set("example.key", 1e40, ValueType.FLOAT)
 
 
-async def test_empty_value_differs_from_no_key_in_events(any_shm_daemon):
+async def test_event_distinguishes_empty_from_deleted(any_shm_daemon):
     with fail_after(DEADLINE):
         async with Cmap.initialize() as cmap:
             await cmap.track_add("example.key", ALL)
@@ -212,7 +212,7 @@ async def test_string_stats_cannot_be_tracked(changes):
             await cmap.track_add(key, changes)
 
 
-async def test_only_procname_stats_are_strings(knet_daemon):
+async def test_stats_are_numeric_except_process_names(knet_daemon):
     """`track_add` recognizes string statistics by their name."""
     async with Cmap.initialize(map="stats") as stats:
         strings = [key for key, value in (await stats.items()).items() if isinstance(value, str)]

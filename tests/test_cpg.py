@@ -61,7 +61,8 @@ async def send_fragment(connection: Connection, type_: int, message: bytes, msgl
 
 
 @all_backends()
-async def test_member_sees_own_join_messages_and_leave(daemon: Daemon) -> None:
+async def test_client_can_join_multicast_and_leave(daemon: Daemon) -> None:
+    """The client receives an event for its own join, for each message, and for its leave."""
     with fail_after(DEADLINE):
         async with await Cpg.initialize(deliver_initial_totem_conf=True) as cpg:
             assert await cpg.local_get() == 1
@@ -103,7 +104,7 @@ async def test_groups_match_cpgtool(daemon: Daemon) -> None:
 
 
 @all_backends()
-async def test_long_group_list_is_complete(any_shm_daemon: AnyDaemon) -> None:
+async def test_many_cpg_groups_can_be_listed(any_shm_daemon: AnyDaemon) -> None:
     """Each group is listed exactly once."""
     names = {f"group {number}" for number in range(40)}
     async with contextlib.AsyncExitStack() as stack:

@@ -104,7 +104,7 @@ async def test_mcast_raises_after_leaving_group(dropping):
 
 
 @all_backends()
-async def test_context_exit_reports_dropped_message(daemon, monkeypatch):
+async def test_closing_cpg_raises_if_a_message_was_lost(daemon, monkeypatch):
     """The real daemon returns the marker, and a member that uses libcpg is not disturbed by it."""
 
     async def drop(*args, **kwargs):
@@ -150,7 +150,7 @@ async def test_cancelled_mcast_is_not_reported_lost(monkeypatch, is_sent):
         await cpg.mcast(b"a")
 
 
-def test_refused_message_is_not_reported_as_lost():
+def test_failed_send_is_not_reported_as_lost_message():
     """A thread may learn that its message was refused after another thread's message has come back."""
     echoes = Echoes()
     refused = echoes.expect(b"a")
@@ -162,7 +162,7 @@ def test_refused_message_is_not_reported_as_lost():
     assert not echoes.take_loss()
 
 
-async def test_finalize_keeps_fragmented_message_intact(dropping):
+async def test_finalize_does_not_corrupt_message_in_flight(dropping):
     """The marker must not come between two fragments, where it would corrupt the message."""
     message = bytes(3 * WHOLE)
     with fail_after(DEADLINE):
@@ -185,7 +185,7 @@ async def test_finalize_keeps_fragmented_message_intact(dropping):
             assert await next_message(receiver) == message
 
 
-async def test_finalize_causes_no_gap_in_messages():
+async def test_reader_skips_no_message_during_finalize():
     """`finalize` discards events, so another task must not get any later ones."""
     received = []
 
@@ -330,7 +330,7 @@ async def test_close_times_out_if_mcast_is_undelivered(held, monkeypatch):
                 await cpg.mcast(b"never")
 
 
-async def test_exception_closes_client_without_waiting(held):
+async def test_client_does_not_await_delivery_on_exception(held):
     """We couldn't report a loss anyway, and Ctrl-C must not wait for the cluster."""
     async with simulated_cluster(1) as cluster:
         with pytest.raises(KeyError):  # noqa: PT012
@@ -342,7 +342,7 @@ async def test_exception_closes_client_without_waiting(held):
 
 
 @pytest.mark.parametrize("size", [1, 10_000])
-async def test_cpg_closes_after_raw_read_of_own_message(size):
+async def test_reading_raw_events_does_not_block_close(size):
     """The handle must not wait for events that the program has taken from `Cpg.connection`."""
     async with simulated_member() as cpg:
         await cpg.connection.next_event()
@@ -351,7 +351,7 @@ async def test_cpg_closes_after_raw_read_of_own_message(size):
 
 
 @pytest.mark.parametrize("message", [b"kept", b"lost"])
-async def test_finalize_raises_if_crash_loses_multicast(dropping, message):
+async def test_finalize_raises_if_last_message_is_lost(dropping, message):
     """Reading an earlier event can notice the disconnect without raising an error."""
     async with simulated_cluster(1) as cluster:
         cpg = await Cpg.initialize(address=cluster.address(1))

@@ -17,7 +17,8 @@ ROOT = Path(votequorum_ipc.__file__).parent
 
 
 @pytest.mark.parametrize("package", [votequorum_ipc, types])
-def test_exports_are_not_loaded_lazily(package):
+def test_all_public_names_exist_after_import(package):
+    """No name in `__all__` is loaded lazily."""
     assert set(package.__all__) <= set(vars(package))
 
 

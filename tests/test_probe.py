@@ -62,7 +62,7 @@ async def test_v2_daemon_gets_no_v3_requests(start_daemon):
             assert await cmap.get("totem.version") == 2
 
 
-async def test_reload_accepts_id_15_only_from_corosync_2(start_daemon, shm_daemon, monkeypatch):
+async def test_corosync_2_reload_response_is_accepted(start_daemon, shm_daemon, monkeypatch):
     """A reload response with id 15 is accepted from corosync 2, but not from corosync 3."""
 
     async def respond_with_id_15(*args, **kwargs):
@@ -78,14 +78,14 @@ async def test_reload_accepts_id_15_only_from_corosync_2(start_daemon, shm_daemo
             await cfg.reload_config()
 
 
-async def test_version_check_ignores_other_daemons(start_daemon, shm_daemon):
+async def test_version_is_read_from_connected_daemon(start_daemon, shm_daemon):
     """Another daemon at the same address is not mistaken for the connected one."""
     async with Cfg.initialize() as cfg:
         with start_daemon(PosingAsVersion2()).namespace():
             assert (await cfg.node_status_get(1)).nodeid == 1
 
 
-async def test_connected_socket_skips_daemon_version_check(shm_daemon):
+async def test_version_is_not_checked_if_given_a_socket(shm_daemon):
     """A client that is given a connected socket has no address at which to check the version."""
     async with Quorum.initialize(address=shm_daemon.connect("quorum")) as quorum:
         assert await quorum.getquorate()
@@ -100,7 +100,7 @@ with simulated_cluster_in_thread(nodes=3) as cluster:
 """
 
 
-def test_version_check_needs_little_shared_memory(host):
+def test_cluster_status_works_with_small_dev_shm(host):
     """The check needs no more shared memory than `cluster_status` itself."""
     # This is enough for connections to quorum and votequorum, but not for a full-size one to cmap.
     script = 'mount -t tmpfs -o size=300k tmpfs /dev/shm && exec "$@"'
@@ -122,7 +122,8 @@ def handshakes(monkeypatch):
     return services
 
 
-async def test_cfg_client_connects_to_cmap_only_once(shm_daemon, handshakes):
+async def test_cfg_client_checks_daemon_version_once(shm_daemon, handshakes):
+    """Concurrent and later calls share one version check, which needs a cmap connection."""
     with assert_no_leaks():
         cfg = await Cfg.initialize()
         async with trio.open_nursery() as nursery:

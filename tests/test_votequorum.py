@@ -83,7 +83,7 @@ def test_close_succeeds_with_zero_timeout(any_shm_daemon, method):
     vq.close(timeout=0)
 
 
-def test_finalize_does_not_wait_for_registration(any_daemon):
+def test_finalize_does_not_wait_for_hung_daemon(any_daemon):
     """A hung daemon and a pending registration don't delay `finalize`."""
     vq = blocking.Votequorum.initialize()
     with any_daemon.frozen():
@@ -191,7 +191,7 @@ async def test_unrecognized_event_id_raises_message_error():
                 await vq.next_event()
 
 
-def test_fileno_stays_readable_after_timeout(any_daemon, blocking_clock):
+def test_fd_is_readable_while_an_event_is_pending(any_daemon, blocking_clock):
     """The event that `dispatch` had no time for keeps the file descriptor readable."""
 
     def outlast_timeout(_):
@@ -206,7 +206,9 @@ def test_fileno_stays_readable_after_timeout(any_daemon, blocking_clock):
 
 
 @all_backends()
-async def test_dispatch_calls_overridden_next_event(any_daemon):
+async def test_subclass_can_intercept_dispatched_events(any_daemon):
+    """`dispatch` gets its events from `next_event` or `next_event_nowait`, even if overridden."""
+
     class Logging(Votequorum):
         async def next_event(self):
             logged.append(await super().next_event())
@@ -298,7 +300,7 @@ async def test_async_client_requires_async_with(any_shm_daemon):
             pass
 
 
-def test_blocking_call_can_be_retried(any_shm_daemon):
+def test_blocking_retry_repeats_call_on_try_again(any_shm_daemon):
     refusals = [TryAgain("busy")] * 2
 
     def getinfo(nodeid):

@@ -115,7 +115,7 @@ def test_trio_fixture_fails_under_asyncio(tmp_path: Path) -> None:
     assert "`with simulated_cluster_in_thread(...) as cluster`" in output
 
 
-def test_unused_plugin_imports_nothing(tmp_path: Path) -> None:
+def test_plugin_imports_the_library_lazily(tmp_path: Path) -> None:
     test = """
 import sys
 

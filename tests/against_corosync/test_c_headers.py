@@ -115,7 +115,7 @@ def test_ring_semaphore_is_aligned() -> None:
     assert offset_of(RING_HEADER, "posted_sem") % 8 == 0
 
 
-def test_node_state_accepts_unknown_value() -> None:
+def test_node_state_enum_accepts_unknown_number() -> None:
     state = NodeState(0)
     assert (state, state.name, state.value) == (0, "UNKNOWN_0", 0)
     assert NodeState(7) == NodeState(7)
@@ -134,7 +134,8 @@ UNKNOWN_FLAGS = range(1 << 20, 1 << 32, (1 << 32) // 999)
 
 
 @pytest.mark.parametrize("flags", [InfoFlags, TrackFlags, TrackType])
-def test_undefined_flag_values_do_not_leak_memory(flags: type[OpenFlag]) -> None:
+def test_flag_enums_do_not_cache_unknown_values(flags: type[OpenFlag]) -> None:
+    """Caching every value that a peer sends would leak memory."""
     remembered = len(flags._value2member_map_)
     for number in UNKNOWN_FLAGS:
         assert flags(number) == number
@@ -143,7 +144,7 @@ def test_undefined_flag_values_do_not_leak_memory(flags: type[OpenFlag]) -> None
     assert len(flags._value2member_map_) - remembered <= len(flags)
 
 
-async def test_unknown_track_flags_do_not_leak_memory() -> None:
+async def test_track_flags_enum_does_not_cache_bad_values() -> None:
     """A client that keeps sending new flag values must not grow the simulator's memory."""
     async with simulated_cluster(1) as cluster, await Votequorum.initialize(address=cluster.address(1)) as vq:
         await vq.trackstart(flags=TrackFlags.CURRENT)
@@ -163,5 +164,6 @@ def test_unknown_enum_values_are_picklable(value: NodeState | OpenFlag) -> None:
     assert [(type(twin), twin) for twin in copies] == [(type(value), value)] * 3
 
 
-def test_node_state_is_pickled_by_value() -> None:
+def test_unknown_enum_value_can_be_pickled() -> None:
+    """A `NodeState` is pickled by value, because an unknown value has no member name."""
     assert NodeState(99).__reduce_ex__(4) == (NodeState, (99,))

@@ -317,7 +317,7 @@ def test_migration_plan_is_valid_on_real_nodes(name, operator):
 
 
 @pytest.mark.thorough
-def test_reload_does_not_change_port(operator):
+def test_config_reload_keeps_old_knet_port(operator):
     operator.start_all(KNET)
     operator.settle()
     operator.reload(File(links={0: (A, 5500)}))

@@ -162,7 +162,7 @@ async def hold_membership_change(subject, votequorum):
 WITH_DEVICE = Config(nodes=(Node(1), Node(2)), device=Device(votes=1, timeout=600_000, sync_timeout=600_000))
 
 
-async def test_new_client_gets_old_quorum_during_sync(open_subject):
+async def test_quorum_can_be_stale_during_membership_sync(open_subject):
     """During a membership change, a new connection gets the previous decision; an old one blocks."""
     async with (
         open_subject(WITH_DEVICE) as subject,

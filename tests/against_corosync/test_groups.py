@@ -183,7 +183,7 @@ async def test_cpg_scenario_matches_corosync(
 
 
 @each_transport
-async def test_cpgtool_output_matches_corosync(
+async def test_cpgtool_output_is_the_same_on_simulator(
     start_daemon: StartDaemon, host: Host, transport: Transport
 ) -> None:
     config = Config(nodes=(Node(1),), transport=transport)
@@ -209,7 +209,7 @@ async def test_cpgtool_output_matches_corosync(
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-async def test_libcpg_client_on_simulator(host: Host, transport: Transport) -> None:
+async def test_libcpg_works_with_the_simulator(host: Host, transport: Transport) -> None:
     message = bytes(range(256)) * (3 << 12)
 
     def in_c() -> list[Any]:

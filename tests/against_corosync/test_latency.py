@@ -84,7 +84,7 @@ _ANSWER_SIZE = 512
         (wire.QDEVICE_UNREGISTER.encode(name="one"), ""),
     ],
 )
-async def test_device_name_is_updated_asynchronously(
+async def test_getinfo_briefly_returns_old_device_name(
     clock: object, daemon: Daemon | None, request_: bytes, after: str
 ) -> None:
     """getinfo still returns the old name immediately after an update or unregistration."""
@@ -96,7 +96,7 @@ async def test_device_name_is_updated_asynchronously(
         await until_device_name(handle, after)
 
 
-async def test_second_registration_returns_try_again(clock: object, daemon: Daemon | None) -> None:
+async def test_concurrent_qdevice_register_gets_try_again(clock: object, daemon: Daemon | None) -> None:
     """The registration that has to wait for the cluster gets its response last."""
     answers = await send_batch(*(wire.QDEVICE_REGISTER.encode(name=name) for name in ("one", "two")))
     errors = [wire.STATUS_RESPONSE.decode(answer).error for answer in answers]

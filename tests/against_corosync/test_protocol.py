@@ -151,7 +151,7 @@ def test_shm_directory_is_not_world_readable(shm_daemon: Daemon) -> None:
 # --- rings and notification bytes ---
 
 
-def test_libqb_truncates_some_header_files(shm_daemon: Daemon) -> None:
+def test_libqb_shrinks_ring_buffer_header_files(shm_daemon: Daemon) -> None:
     """Only the request ring's header, which holds the flow control word, keeps its size."""
     whole = int(RING_HEADER.sizeof())
     with RawConnection(shm_daemon) as bare:
@@ -193,7 +193,8 @@ def test_daemon_hangs_without_notification_byte(start_daemon: StartDaemon) -> No
         assert reply_error(other.answer()) == CS_OK
 
 
-def test_extra_notification_byte_is_ignored(shm_daemon: Daemon) -> None:
+def test_daemon_ignores_spurious_wakeup(shm_daemon: Daemon) -> None:
+    """The client sends a notification byte without a request."""
     with RawConnection(shm_daemon) as bare:
         bare.send_notification_byte()
         bare.send(GETINFO)
@@ -237,7 +238,7 @@ def test_unknown_request_id_is_rejected(shm_daemon: Daemon, number: int) -> None
         assert reply_error(answer) == CsErrorCode.INVALID_PARAM
 
 
-def test_undersized_size_field_is_ignored(shm_daemon: Daemon) -> None:
+def test_request_with_too_small_size_field_succeeds(shm_daemon: Daemon) -> None:
     with RawConnection(shm_daemon) as bare:
         bare.send(with_size(1))
         assert reply_error(bare.answer()) == CS_OK
@@ -455,7 +456,7 @@ def test_cmap_keys_iterate_in_byte_order(start_daemon: StartDaemon) -> None:
 
 
 @pytest.mark.skipif(sys.byteorder == "big", reason="the value of a sem_t is its second word there")
-def test_sem_post_on_minus_one_changes_next_field() -> None:
+def test_libc_sem_post_overflows_negative_semaphore() -> None:
     """sem_post() on a count of -1 overflows into the next word, the flow control level."""
     sent_and_level = ctypes.create_string_buffer(struct.pack("=ii", -1, 0), SEM_T_SIZE)
     assert ctypes.CDLL(None).sem_post(sent_and_level) == 0

@@ -341,7 +341,7 @@ async def test_device_stays_alive_when_voting_no(single: Daemon) -> None:
     assert log_times(single, "lost contact") == []
 
 
-async def test_vote_can_be_kept_after_cancellation(single: Daemon) -> None:
+async def test_leave_registered_option_keeps_the_vote(single: Daemon) -> None:
     """Cancellation withdraws the vote, unless `leave_registered` is set."""
     async with watch(single) as (one,):
         async with devices(single, vote=lambda _: yes):
@@ -652,7 +652,8 @@ async def test_reload_ignores_startup_only_options(
 
 
 @pytest.mark.parametrize("mode", ["two_node", "last_man_standing", "auto_tie_breaker", "allow_downscale"])
-async def test_corosync_exits_if_option_forbids_device(start_daemon: StartDaemon, mode: str) -> None:
+async def test_incompatible_quorum_option_stops_corosync(start_daemon: StartDaemon, mode: str) -> None:
+    """These options cannot be combined with a quorum device, so corosync exits at startup."""
     with pytest.raises(AssertionError, match="has died"):
         start_daemon(Config(nodes=(Node(1), Node(2)), quorum={mode: 1}, device=device(TIMEOUT)))
 

@@ -209,7 +209,7 @@ async def subject_of(daemon: Daemon) -> Subject:
 
 
 @pytest.mark.parametrize("device", [None, LONG_LIVED_DEVICE], ids=["votes", "device"])
-async def test_three_nodes_match_corosync(
+async def test_simulator_matches_real_3_node_cluster(
     start_cluster: StartCluster, host: Host, device: Device | None
 ) -> None:
     nodes = (Node(1), Node(2), Node(3, votes=2))

@@ -59,14 +59,14 @@ def default_order(members: tuple[int, ...]) -> tuple[int, ...]:
     return members[first:] + members[:first]
 
 
-def test_simulator_matches_recorded_sender_order() -> None:
+def test_simulated_nodes_send_in_recorded_order() -> None:
     rings = {ring for recording in RECORDED for step in recording.rings for ring in step}
     assert {len(ring.members) for ring in rings} == {1, 2, 3}
     assert [ring for ring in rings if ring.senders != default_order(ring.members)] == []
 
 
 @pytest.mark.thorough
-def test_model_predicts_order_in_which_five_nodes_send(start_cluster: StartCluster) -> None:
+def test_model_predicts_corosync_message_order(start_cluster: StartCluster) -> None:
     """Excluded from `make test`, because on a busy machine a different node may send first."""
     nodeids = (1, 2, 3, 4, 5)
     real = start_cluster(Config(nodes=tuple(map(Node, nodeids)), debug=True))
@@ -104,6 +104,7 @@ def test_memberships_are_parsed_from_corosync_log() -> None:
     assert ring == Ring(0x12, (1, 2), (2, 1))
 
 
-def test_logged_memberships_are_merged_in_order() -> None:
+def test_membership_history_is_rebuilt_from_logs() -> None:
+    """The memberships from the logs of all nodes are deduplicated and sorted."""
     later = LOG + "notice  [QUORUM] Members[3]: 1 2 3\n"
     assert in_order([later, LOG]) == [Ring(0x12, (1, 2), (2, 1)), Ring(0x1E, (1, 2, 3), (1,))]

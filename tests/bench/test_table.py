@@ -13,7 +13,8 @@ from bench.table import ROWS, table, update_page
 from harness.host import ROOT
 
 
-def test_ratios_are_computed_per_repetition() -> None:
+def test_benchmark_table_shows_median_time_ratio() -> None:
+    """Ratios are computed within each round, before the median is taken."""
     rounds = {"ours": [10.0, 400.0, 30.0], "C": [20.0, 100.0, 30.0], "tool": [20_000.0, 20_000.0, 20_000.0]}
     line = table([(ROWS[0], rounds)], "machine").splitlines()[2]
     assert line == "| `getinfo`, blocking | 30 µs |  | 30 µs (1.00x) | 20 ms (667x) |"

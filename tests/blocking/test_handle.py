@@ -158,7 +158,7 @@ def test_reentrant_call_raises_busy(vq: Votequorum, any_daemon: AnyDaemon) -> No
         vq.getinfo(timeout=DEADLINE)
 
 
-def test_call_in_signal_handler_has_own_timeout(vq: Votequorum, blocking_clock: BlockingClock) -> None:
+def test_signal_handler_does_not_inherit_timeout(vq: Votequorum, blocking_clock: BlockingClock) -> None:
     """The handler uses another handle after the deadline of the interrupted call has passed."""
     answers: list[object] = []
 
@@ -172,7 +172,9 @@ def test_call_in_signal_handler_has_own_timeout(vq: Votequorum, blocking_clock: 
     assert answers == [1]
 
 
-def test_call_in_callback_has_own_timeout(any_daemon: AnyDaemon, blocking_clock: BlockingClock) -> None:
+def test_callback_does_not_inherit_dispatch_timeout(
+    any_daemon: AnyDaemon, blocking_clock: BlockingClock
+) -> None:
     """A call inside a callback does not inherit the deadline of `dispatch`."""
     answers: list[object] = []
 
@@ -345,7 +347,8 @@ def test_clients_are_subclasses_of_handle() -> None:
     assert all(issubclass(ours, Handle) for _, ours in CLASSES)
 
 
-def test_package_supports_getattr_and_dir() -> None:
+def test_dir_lists_blocking_client_classes() -> None:
+    """The package lists its clients, and raises `AttributeError` for any other name."""
     with pytest.raises(AttributeError, match="has no attribute 'Nothing'"):
         package.Nothing  # noqa: B018
     assert {"Cfg", "Cmap", "Quorum", "Votequorum"} <= {*dir(package)}

@@ -128,7 +128,8 @@ def test_node_without_a_site_raises_value_error() -> None:
         ),
     ],
 )
-def test_down_option_is_parsed(text: list[str], expected: FailureProbabilities) -> None:
+def test_failure_probabilities_are_parsed(text: list[str], expected: FailureProbabilities) -> None:
+    """The strings are values of the `--down` option."""
     assert combine_probabilities(map(parse_down, text)) == expected
 
 

@@ -34,7 +34,8 @@ from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
         (conf(3) + "logging {\n    to_syslog: no\n}\n", []),
     ],
 )
-def test_relevant_config_differences_are_reported(other: str, what: list[str]) -> None:
+def test_config_mismatch_between_nodes_is_reported(other: str, what: list[str]) -> None:
+    """Logging options and explicitly written defaults do not count as differences."""
     files = {"a": parse_corosync_conf(conf(3)), "b": parse_corosync_conf(other)}
     assert [one.subject for one in differences(files)] == what
 

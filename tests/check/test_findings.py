@@ -43,7 +43,7 @@ def test_two_node_option_allows_split_brain() -> None:
     assert events(one) == ["the network splits: 1 | 2"]
 
 
-def test_two_node_option_warns_with_3_nodes() -> None:
+def test_two_node_with_3_nodes_gets_a_warning() -> None:
     report = check(ClusterConfig.of(3, two_node=True))
     assert any("two_node is meant for two nodes" in sentence for sentence in report.in_words)
     assert verdict(report, "split brain").outcome is Reachability.HAPPENS

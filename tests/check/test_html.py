@@ -100,7 +100,7 @@ def test_diagram_boxes_do_not_overlap(sizes, first_id):
         assert a.x + a.width <= b.x or a.y + a.height <= b.y
 
 
-def test_one_node_cluster_is_plotted_on_baseline():
+def test_plot_shows_downtime_of_one_node_cluster():
     """The curve of one node equals the reference line, and passes through the marker."""
     result = plot(Estimate(ClusterConfig.of(1), FailureProbabilities(node=0.01)))
     assert result.cluster == result.single_node

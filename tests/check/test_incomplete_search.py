@@ -34,7 +34,7 @@ def verdict(report: Report, name: str) -> Verdict:
         (5, {"device": DeviceConfig(votes=1)}, None, ["states that differ"]),
     ],
 )
-def test_unsearched_cases_are_listed(
+def test_search_reports_which_cases_it_skipped(
     nodes: int, options: dict[str, Any], faults: int | None, left_out: list[str]
 ) -> None:
     told = Successors(HealthyCluster(ClusterConfig.of(nodes, **options))).omissions(faults)
@@ -71,7 +71,7 @@ def test_search_tries_multiway_partitions() -> None:
     assert Search(successors, [FLAPPING], Bounds()).run().found
 
 
-def test_flapping_quorum_report_explains_the_cause() -> None:
+def test_report_explains_why_quorum_can_flap() -> None:
     """The report must mention that the outcome depends on which node sends its state first."""
     flapping = verdict(check(ClusterConfig.of(3, wait_for_all=True)), "flapping")
     assert flapping.outcome is Reachability.HAPPENS

@@ -147,7 +147,8 @@ def test_explicit_default_values_need_no_migration(text):
     assert plan(conf(3), text).steps == ()
 
 
-def test_temporary_link_avoids_used_ports():
+def test_migration_picks_unused_port_for_new_link():
+    """The temporary link in a migration plan avoids the ports of the old and new configurations."""
     assert "and mcastport 5407;" in plan(THREE, port(THREE, 5406)).steps[0].text
 
 
@@ -231,7 +232,7 @@ def test_inconclusive_check_exits_3(tmp_path):
     assert result.exit_code == 3
 
 
-def test_unknown_key_makes_plan_incomplete(tmp_path):
+def test_plan_is_incomplete_if_config_key_is_unknown(tmp_path):
     new = with_totem(conf(3), "future: 1")
     lines = run_from(tmp_path, conf(3), new).stdout.splitlines()
     assert lines[0].startswith("the plan is incomplete")

@@ -132,7 +132,8 @@ def test_search_steps_agree_with_cluster_model(name: str, walks: int) -> None:
 
 
 @each_config
-def test_search_finds_no_problem_proven_impossible(name: str) -> None:
+def test_state_search_agrees_with_safety_proofs(name: str) -> None:
+    """The search must not find a problem that `ruled_out` has proved impossible."""
     whole = HealthyCluster(*CONFIGS[name])
     reasons = ruled_out(whole)
     search = Search(Successors(whole), [one for one in BUILT_IN if one.name in reasons], Bounds()).run()
@@ -171,7 +172,8 @@ def test_replay_detects_wrong_counterexample() -> None:
 
 
 @each_config
-def test_search_finds_all_randomly_reached_states(name: str) -> None:
+def test_search_misses_no_reachable_cluster_state(name: str) -> None:
+    """Every state on a random walk must have been found by the search."""
     search = searched(name)
     successors, chance = search.successors, random.Random(name)
     identity = successors.symmetry.identity

@@ -89,13 +89,13 @@ def test_adding_nodes_is_suggested_as_last_resort() -> None:
     assert suggestion.nodeids_to_add == (3, 4, 5)
 
 
-def test_single_node_is_rejected() -> None:
+def test_suggestions_require_at_least_two_nodes() -> None:
     with pytest.raises(ValueError, match="at least two nodes"):
         Requirement(Goal.ANY_NODE, (1,))
 
 
 @pytest.mark.parametrize("name", REQUIREMENTS)
-def test_quorum_section_round_trip(name: str) -> None:
+def test_suggested_config_can_be_parsed_back(name: str) -> None:
     for suggestion in found(REQUIREMENTS[name]):
         nodes = conf(len(suggestion.config.nodes)).partition("quorum {")[0]
         parsed = parse_corosync_conf(nodes + quorum_section(suggestion))
@@ -124,7 +124,7 @@ def test_cli_prints_suggestions_for_config_file(tmp_path: Path) -> None:
     assert "     quorum {\n         provider: corosync_votequorum\n" in result.stdout
 
 
-def test_json_has_nodes_and_verdicts() -> None:
+def test_json_suggestion_lists_nodes_to_add() -> None:
     result = run("--suggest", "site", "--site", "1", "--site", "2", "--seconds", "0.1", "--json")
     shown = json.loads(result.stdout)
     assert (shown["wish"], shown["sites"]) == ("site", [[1], [2]])

@@ -85,7 +85,8 @@ def test_first_line_is_summary(tmp_path: Path) -> None:
     assert bad.startswith("survives any single failure; split brain possible: see below\n")
 
 
-def test_quorum_above_255_votes_wraps_around(tmp_path: Path) -> None:
+def test_reported_quorum_overflows_at_256_votes(tmp_path: Path) -> None:
+    """With 600 expected votes, the quorum of 301 wraps around to 45."""
     text = conf(3).replace("nodeid: ", "quorum_votes: 200\n        nodeid: ")
     assert "Expected votes 600: quorum is 45 votes." in run("--no-remedies", write(tmp_path, text)).stdout
 
@@ -214,9 +215,10 @@ def test_last_line_explains_exit_status(
         ("lms", 2, "a single node;", 0),
     ],
 )
-def test_check_fails_single_node_that_needs_qdevice(
+def test_dependence_on_qdevice_is_reported(
     algorithm: str, node_votes: int, summary: str, code: int, tmp_path: Path
 ) -> None:
+    """The check fails for a single node that has no quorum without its device."""
     device = ("device {", "model: net", "votes: 1", "net {", "host: q", f"algorithm: {algorithm}", "}", "}")
     text = conf(1, *device).replace("nodeid: 1", f"nodeid: 1\nquorum_votes: {node_votes}")
     result = run("--no-remedies", write(tmp_path, text))
@@ -262,7 +264,10 @@ def test_accept_option_makes_exit_status_0(accepted: str, code: int, tmp_path: P
 
 
 @pytest.mark.parametrize("option", ["--accept", "--replay", "--vqsim"])
-def test_unknown_property_fails_early(option: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_misspelled_option_value_is_usage_error(
+    option: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """An unknown property name is rejected before the configuration is checked."""
     monkeypatch.setattr("votequorum_ipc.cli.check.results.check", None)
     result = run(option, "splitbrain", write(tmp_path, conf(3)))
     assert result.exit_code == 64

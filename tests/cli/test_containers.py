@@ -63,7 +63,7 @@ LACKING: dict[str, tuple[list[str], str]] = {
 
 @pytest.mark.parametrize("lacking", LACKING)
 @pytest.mark.real_root
-def test_missing_host_resource_is_reported(shm_daemon: Daemon, lacking: str) -> None:
+def test_misconfigured_container_gets_helpful_error(shm_daemon: Daemon, lacking: str) -> None:
     command, advice = LACKING[lacking]
     done = shm_daemon.run([*command, "status"], env=ENVIRONMENT)
     assert (done.returncode, done.stdout) == (1, "")
@@ -92,7 +92,8 @@ for where in ([], ["--address", "@{service}"]):
 
 @pytest.mark.parametrize("wrapper", [POD, NO_PROC], ids=["own pids", "no proc"])
 @pytest.mark.real_root
-def test_host_pids_and_proc_are_not_required(daemon: Daemon, wrapper: Sequence[str]) -> None:
+def test_status_works_without_access_to_host_pids(daemon: Daemon, wrapper: Sequence[str]) -> None:
+    """The command runs in its own PID namespace, or without /proc."""
     done = daemon.run([*wrapper, sys.executable, "-c", FOUND_AND_GIVEN], env=ENVIRONMENT)
     assert (done.stdout.count("\nexit 0\n"), done.stderr) == (2, "")
 

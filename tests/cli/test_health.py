@@ -87,7 +87,7 @@ async def test_nodes_can_be_excluded_from_check() -> None:
     assert "; missing: node4; not connected: link 0 to node4 |" in one.stdout
 
 
-async def test_output_warns_that_peer_may_be_quorate() -> None:
+async def test_warns_of_split_brain_with_two_node() -> None:
     """With `two_node`, both `health` and `status` mention the risk of split brain."""
     async with simulated_cluster(nodes=2, two_node=True) as cluster:
         cluster.partition({1}, {2})
@@ -98,7 +98,7 @@ async def test_output_warns_that_peer_may_be_quorate() -> None:
     assert re.search(rf"^Missing: +{re.escape(said)}$", status.stdout, re.MULTILINE)
 
 
-async def test_empty_node_name_excludes_no_node() -> None:
+async def test_empty_value_for_off_option_is_ignored() -> None:
     """An empty --off value must not match nodes that have no name."""
     nodes = tuple(NodeConfig(number, 1, "") for number in (1, 2, 3))
     async with simulated_cluster(config=ClusterConfig(nodes=nodes)) as cluster:
@@ -246,7 +246,7 @@ def test_internal_error_exits_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
     assert (result.exit_code, result.output) == (3, "QUORUM UNKNOWN - ZeroDivisionError: division by zero\n")
 
 
-def test_default_metrics_are_valid() -> None:
+def test_metric_names_and_default_thresholds_are_valid() -> None:
     """Default ranges must parse, and names must be valid in performance data."""
     for name, text in FIGURES.items():
         assert re.fullmatch(r"[a-z_]+", name)

@@ -210,7 +210,8 @@ def test_unnamed_node_is_shown_by_id() -> None:
         ([link(3, True)], "gamma"),
     ],
 )
-def test_link_and_membership_mismatch_is_reported(links: list[Link], node: str | None) -> None:
+def test_warns_if_links_contradict_membership(links: list[Link], node: str | None) -> None:
+    """A member has no working link, or a connected node is not a member."""
     remarks = connectivity_remarks(STATUS, links)
     assert len(remarks) == (node is not None)
     assert all(node in remark for remark in remarks if node)
@@ -300,7 +301,7 @@ def wait_for_second_link(daemon: Daemon, until: Callable[[Line, Line], bool]) ->
 
 
 @pytest.mark.thorough
-def test_faulty_link_matches_corosync_tools(start_cluster: StartCluster, tmp_path: Path) -> None:
+def test_link_faults_are_reported_accurately(start_cluster: StartCluster, tmp_path: Path) -> None:
     """The link is delayed, then lossy, then flapping."""
     pair = start_cluster(UNEQUAL)
     node, labels = pair[1], {"node_id": "2", "node": "node2", "link": "1"}

@@ -145,7 +145,7 @@ def wait_until_caught_up(monitor: Monitor, quorum: CQuorum, total_votes: int) ->
     eventually(told, otherwise=lambda: f"{monitor.events()} are {quorum.events}, {total_votes} votes")
 
 
-def test_setexpected_prints_new_votes(cluster3: Cluster, tmp_path: Path) -> None:
+def test_expected_votes_change_is_printed(cluster3: Cluster, tmp_path: Path) -> None:
     """Each change prints the expected votes, followed by the resulting totals."""
     with cluster3[1].namespace():
         votequorum = CVotequorum()
@@ -172,7 +172,7 @@ def wait_until_last(monitor: Monitor, **values: Any) -> None:
     )
 
 
-def test_setvotes_prints_node_and_total_votes(cluster3: Cluster, tmp_path: Path) -> None:
+def test_monitor_reports_change_in_node_votes(cluster3: Cluster, tmp_path: Path) -> None:
     with cluster3[1].namespace():
         votequorum = CVotequorum()
     with votequorum, Monitor(cluster3[1], tmp_path) as monitor:

@@ -62,7 +62,7 @@ def results_while_undecided(cluster: Cluster) -> dict[str, Result] | None:
     return results
 
 
-def test_commands_report_link_loss_between_two_nodes(
+def test_commands_report_undecided_quorum(
     start_cluster: StartCluster,
 ) -> None:
     """If two of three nodes cannot reach each other, every command reports that promptly."""

@@ -144,7 +144,7 @@ def test_exits_1_if_device_is_unregistered(shell: Shell) -> None:
         assert "qdevice_" not in complaint
 
 
-def test_second_process_is_refused(shell: Shell) -> None:
+def test_same_device_cannot_be_started_twice(shell: Shell) -> None:
     with shell.device("--exec", "true") as process:
         line(process)
         complaint = shell.run("run", "--name", "device", "--exec", "true", exits=1)

@@ -96,7 +96,7 @@ def quorate(lines: list[str]) -> list[bool | None]:
     return [None if line.endswith("down") else "NOT QUORATE" not in line for line in lines]
 
 
-def test_commands_stop_start_and_partition_nodes(served: Served) -> None:
+def test_stdin_commands_control_simulated_nodes(served: Served) -> None:
     assert quorate(served.run_command("show")) == [True, True, True]
     assert quorate(served.run_command("down 3")) == [True, True, None]
     assert quorate(served.run_command("down 2")) == [False, None, None]
@@ -112,7 +112,8 @@ def test_commands_stop_start_and_partition_nodes(served: Served) -> None:
     assert "votes 2/3, quorum 2" in lines[1]
 
 
-def test_link_commands_change_quorum_and_latency(served: Served, prefix: str) -> None:
+def test_stdin_commands_control_simulated_network(served: Served, prefix: str) -> None:
+    """Commands that change links affect quorum and the latency statistics."""
     assert quorate(served.run_command("link down 1 2")) == [True, False, True]
     assert quorate(served.run_command("link up 1 2 0")) == [True, True, True]
     assert quorate(served.run_command("link down 1 2")) == [True, False, True]
@@ -132,7 +133,7 @@ def test_invalid_link_command_is_rejected(served: Served) -> None:
         assert re.search("for example|there is no|no such node|have no link|is not a number", complaint), rest
 
 
-def test_console_commands_affect_clients(served: Served, prefix: str) -> None:
+def test_clients_see_failures_injected_via_stdin(served: Served, prefix: str) -> None:
     """Clients connect at the addresses that `serve` prints."""
     assert f"node 1: --address '@{prefix}-{{service}}'" in served.output()
     assert f"node 3: --address '@{prefix}-3-{{service}}'" in served.output()
@@ -161,7 +162,7 @@ def test_qdevice_command_toggles_device(tmp_path: Path, prefix: str) -> None:
         assert "node 7 is down" in served.run_invalid_command("qdevice on 7")
 
 
-def test_enabling_unconfigured_device_fails(served: Served) -> None:
+def test_qdevice_on_command_needs_a_device_model(served: Served) -> None:
     for _ in range(2):
         assert "node 1: quorum.device.model is not set" in served.run_invalid_command("qdevice on 1")
     assert quorate(served.run_command("show")) == [True, True, True]
@@ -239,7 +240,8 @@ def test_votes_changed_by_a_client_are_displayed(tmp_path: Path, prefix: str) ->
         eventually(lambda: "votes 3/" in shown(), otherwise=served.output)
 
 
-async def test_display_keeps_up_with_node_failures(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_killed_nodes_are_displayed_as_down(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A change within the minimum refresh interval must also be displayed."""
     monkeypatch.setattr("votequorum_ipc.cli.serve.display._MIN_REFRESH_INTERVAL", 0.3)
     screen = Screen()
     async with simulated_cluster(nodes=3) as cluster, trio.open_nursery() as nursery:
@@ -329,7 +331,7 @@ def test_prompt_has_tab_completion_and_history(tmp_path: Path, prefix: str) -> N
         (["heal"], set[str]()),
     ],
 )
-async def test_completions_depend_on_context(before: list[str], words: set[str]) -> None:
+async def test_tab_completion_depends_on_earlier_words(before: list[str], words: set[str]) -> None:
     async with simulated_cluster(nodes=3) as cluster:
         found = Console(cluster).completions(before)
     assert words <= {*found}
@@ -391,9 +393,10 @@ def test_refuses_to_start_if_corosync_is_running(start_daemon: StartDaemon) -> N
 
 
 @pytest.mark.parametrize("ipc", ["shm", "socket"])
-def test_tool_output_matches_corosync(
+def test_quorumtool_output_is_same_as_on_corosync(
     start_daemon: StartDaemon, host_for_serve: Host, tmp_path: Path, ipc: str
 ) -> None:
+    """`corosync-quorumtool` and `corosync-cmapctl` print the same for `serve` as for corosync."""
     config = Config(nodes=(Node(1),), transport=ipc, knet=True, device=Device(votes=1))  # type: ignore[arg-type]
     real = start_daemon(config)
     conf = tmp_path / "corosync.conf"
@@ -438,7 +441,7 @@ def test_config_file_is_applied(tmp_path: Path, prefix: str) -> None:
         assert "WAIT_FOR_ALL" in shape["votequorum"]["flags"]
 
 
-def test_config_without_provider_warns(tmp_path: Path, prefix: str) -> None:
+def test_warns_if_quorum_provider_is_not_set(tmp_path: Path, prefix: str) -> None:
     conf = tmp_path / "corosync.conf"
     conf.write_text(CONF.replace("provider: corosync_votequorum", ""))
     with Served(tmp_path, "--prefix", prefix, "--config", str(conf), "--node", "7") as served:

@@ -41,12 +41,12 @@ from .quorumtool import words
 TWO_NODES = (Node(1), Node(2, address="192.0.2.2"))
 
 
-def test_one_node_matches_quorumtool(daemon: Daemon) -> None:
+def test_single_node_status_matches_quorumtool(daemon: Daemon) -> None:
     assert_matches_quorumtool(daemon)
     assert status(daemon)["quorate"] is True
 
 
-def test_three_nodes_match_quorumtool(cluster3: Cluster) -> None:
+def test_status_matches_quorumtool_on_every_node(cluster3: Cluster) -> None:
     for daemon in cluster3:
         assert_matches_quorumtool(daemon)
         assert status(daemon)["votequorum"]["total_votes"] == 3
@@ -68,7 +68,7 @@ def test_tie_breaker_is_single_point_of_failure(start_cluster: StartCluster) -> 
     assert [status(node)["quorate"] for node in cluster] == [False, True]
 
 
-def test_partition_matches_quorumtool(cluster3: Cluster) -> None:
+def test_status_matches_quorumtool_when_partitioned(cluster3: Cluster) -> None:
     cluster3.isolate(3)
     cluster3.wait_agreed()
     for daemon in cluster3:
@@ -209,7 +209,7 @@ def test_timeout_error_is_one_line(daemon: Daemon, command: list[str]) -> None:
     assert "did not respond" not in votequorum_ipc(daemon, *command, "--timeout", str(DEADLINE)).stderr
 
 
-async def test_groups_match_cpgtool(daemon: Daemon) -> None:
+async def test_status_lists_same_cpg_groups_as_cpgtool(daemon: Daemon) -> None:
     async with Cpg.initialize() as one, Cpg.initialize() as other:
         await one.join("a b")
         await other.join("c")
@@ -286,14 +286,15 @@ def test_address_option_accepts_any_service_name(shm_daemon: Daemon, address: st
     )
 
 
-def test_votequorum_address_also_locates_cmap(start_daemon: StartDaemon) -> None:
+def test_address_option_accepts_a_socket_path(start_daemon: StartDaemon) -> None:
+    """Given the path of the votequorum socket, `status` also finds cmap, which has the node names."""
     daemon = start_daemon(Config(filesystem_sockets=True))
     shape = json.loads(run_cli("status", "--json", "--address", str(daemon.socket_path("votequorum"))).stdout)
     (member,) = shape["members"]
     assert (shape["quorate"], shape["provider"], member["name"]) == (True, "corosync_votequorum", "node1")
 
 
-def test_status_is_partial_with_only_votequorum(start_daemon: StartDaemon, tmp_path: Path) -> None:
+def test_status_needs_only_votequorum_socket(start_daemon: StartDaemon, tmp_path: Path) -> None:
     """Votes and members are unchanged, and everything else is unknown."""
     options = {"auto_tie_breaker": 1, "wait_for_all": 1}
     daemon = start_daemon(Config(filesystem_sockets=True, quorum=options))

@@ -65,7 +65,7 @@ def record_calls(path: Path, durations: list[float], *problems: str, response: b
     return path
 
 
-def test_changes_option_shows_write_and_its_client():
+def test_changes_option_shows_who_changed_what():
     introduction, change = replay_lines("quorumtool", "--changes")
     assert introduction.split(maxsplit=1)[1].startswith("+ corosync-quorumtool -e 1")
     assert "votequorum.setexpected(expected votes 1) = OK" in change
@@ -191,7 +191,7 @@ def test_wireshark_dissects_large_message(tmp_path, tshark_with_lua):
     assert done.stdout.splitlines()[1:] == ["mcast request", "request, continued", "mcast request"]
 
 
-def test_wireshark_shows_non_corosync_services(tmp_path, tshark_with_lua):
+def test_wireshark_dissects_any_libqb_service(tmp_path, tshark_with_lua):
     script = tmp_path / "corosync.lua"
     script.write_text(CliRunner().invoke(app, ["trace", "--dissector"]).output)
     recorder = Recorder(tmp_path / "file")
@@ -326,7 +326,8 @@ async def test_tracing_two_servers_is_rejected(shm_daemon):
     assert "different processes" in result.stderr
 
 
-def test_service_filter_works_if_others_are_missing(tmp_path, monkeypatch):
+def test_can_trace_daemon_with_only_one_service(tmp_path, monkeypatch):
+    """With `--service`, the daemon does not have to offer the other services."""
     monkeypatch.setattr(simulation, "NODE_SERVICES", (VotequorumService,))
     with simulated_cluster_in_thread(1) as cluster:
         options = ["--address", cluster.address(1), "--service", "votequorum"]
@@ -342,7 +343,7 @@ def test_output_file_is_kept_if_daemon_is_down(host, tmp_path):
     assert "corosync is not running" in result.stderr
 
 
-def test_unwritable_file_is_reported(shm_daemon):
+def test_unwritable_output_file_is_reported(shm_daemon):
     result = votequorum_ipc(shm_daemon, "trace", "--write", "/nowhere/file")
     assert (result.returncode, result.stdout) == (1, "")
     assert result.stderr.endswith("No such file or directory: '/nowhere/file'\n")

@@ -95,7 +95,7 @@ def test_rejection_prints_reason_and_exits_1(
     assert quorumtool.parsed_status(daemon) == before
 
 
-def test_setexpected_error_shows_valid_limit(
+def test_setexpected_error_shows_min_or_max_votes(
     cluster3: Cluster,
 ) -> None:
     below, above = (votequorum_ipc(cluster3[1], "setexpected", votes) for votes in ("2", "6"))

@@ -88,7 +88,7 @@ def test_missing_provider_warns() -> None:
     assert parse_corosync_conf(CONF).warnings == ()
 
 
-async def test_simulator_does_not_list_knet_as_ignored() -> None:
+async def test_simulator_accepts_knet_transport_setting() -> None:
     """A setting is not listed as ignored if the simulator uses the same value."""
     text = CONF.replace("version: 2", "version: 2\n transport: knet")
     assert parse_corosync_conf(text).ignored == ()
@@ -271,7 +271,7 @@ def test_udpu_derives_node_ids_from_addresses() -> None:
     assert "derives a missing id from the node's IP address" in only_warning(named)
 
 
-def test_parser_lists_host_checks_that_it_skips() -> None:
+def test_parser_says_what_it_could_not_validate() -> None:
     """The parser skips checks that depend on the host, such as whether a file or a user exists."""
     text = CONF.replace("version: 2", "version: 2\n secauth: on").replace("192.0.2.2", "second")
     conf = parse_corosync_conf(

@@ -51,7 +51,7 @@ def test_failure_detection_delay(fault, argument):
     assert members(cluster)[2] == members(cluster)[3] == (2, 3)
 
 
-def test_settle_advances_clock_past_timeouts():
+def test_settle_method_runs_until_failure_is_detected():
     cluster = three(token=350)
     cluster.partition({1})
     cluster.settle()
@@ -87,7 +87,7 @@ def test_long_partition_forms_new_ring():
     assert (cluster.node(1).ring_id.seq, cluster.node(1).members) == (before.seq + 4, (1, 2, 3))
 
 
-def test_undetected_dead_node_delays_vote_change():
+def test_setvotes_is_delayed_by_unnoticed_crash():
     """While a dead node is still a member, a multicast does not reach the other nodes."""
     cluster = three()
     cluster.kill(3)

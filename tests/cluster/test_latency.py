@@ -57,7 +57,7 @@ def test_setvotes_reaches_peers_after_a_delay() -> None:
     assert (info(cluster, 1, 2).node_votes, info(cluster, 2, 2).node_votes) == (2, 2)
 
 
-def test_device_is_registered_despite_disconnect() -> None:
+def test_qdevice_registers_even_if_client_leaves() -> None:
     """The registration still takes effect, and no response is sent."""
     cluster = started(DEVICE, Latency(seed=1))
     conn = client(cluster)
@@ -67,7 +67,7 @@ def test_device_is_registered_despite_disconnect() -> None:
     assert info(cluster, 1).qdevice_name == "one"
 
 
-def test_race_outcome_depends_on_seed() -> None:
+def test_random_seed_decides_which_node_wins_race() -> None:
     """Two nodes register devices with different names concurrently; all nodes agree on one."""
 
     def winner(seed: int) -> str:

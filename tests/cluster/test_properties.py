@@ -149,7 +149,8 @@ def test_nodes_in_partition_agree_on_membership(
 
 
 @given(four_nodes, inputs)
-def test_nodelist_ring_id_matches_members(config: ClusterConfig, script: list[tuple[str, object]]) -> None:
+def test_ring_id_contains_id_of_first_member(config: ClusterConfig, script: list[tuple[str, object]]) -> None:
+    """Each nodelist event lists the receiving node, and its ring id names the first member."""
     for _, outputs in play(config, script):
         for conn, event in outputs:
             if isinstance(event, NodelistNotification):

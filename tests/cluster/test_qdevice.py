@@ -100,7 +100,7 @@ def test_poll_adds_vote_on_own_node_only() -> None:
     assert (info(cluster, 1).total_votes, info(cluster, 2).total_votes) == (3, 2)
 
 
-def test_removed_device_still_affects_quorum() -> None:
+def test_device_removed_from_config_is_still_counted() -> None:
     """On the node where it votes, the removed device still counts as a third member."""
     cluster = pair()
     live_device(cluster, 1)
@@ -145,7 +145,7 @@ def test_poll_resets_device_timeout() -> None:
     assert cluster.next_deadline() == 17
 
 
-def test_timeout_is_configurable() -> None:
+def test_qdevice_timeout_is_configurable() -> None:
     cluster = cluster_of(2, device=DeviceConfig(votes=1, timeout=1500))
     live_device(cluster, 1)
     assert cluster.next_deadline() == 1.5
@@ -170,7 +170,7 @@ def test_calls_without_device_fail() -> None:
         assert error(cluster, 1, request) is CsErrorCode.NOT_EXIST
 
 
-def test_calls_with_wrong_name_fail() -> None:
+def test_wrong_device_name_is_rejected() -> None:
     cluster = pair()
     register(cluster, 1)
     for request in (
@@ -190,7 +190,7 @@ def test_unregister_clears_vote_and_name() -> None:
     assert cluster.next_deadline() is None
 
 
-def test_device_name_stays_if_one_node_unregisters() -> None:
+def test_getinfo_names_device_registered_on_other_node() -> None:
     """The device name is kept because the other node still has the device registered."""
     cluster = pair()
     register(cluster, 1)
@@ -242,7 +242,7 @@ def test_master_wins_flag_can_be_cleared() -> None:
     assert quorate(cluster) == set()
 
 
-def test_master_wins_flag_requires_device_vote() -> None:
+def test_master_wins_has_no_effect_if_device_votes_no() -> None:
     cluster = started(ClusterConfig.of(5, device=ONE_VOTE))
     conn = live_device(cluster, 1)
     cluster.kill(2, 3, 4, 5)
@@ -251,7 +251,7 @@ def test_master_wins_flag_requires_device_vote() -> None:
     assert quorate(cluster) == set()
 
 
-def test_quorum_event_waits_for_device_to_poll() -> None:
+def test_quorum_event_is_delayed_until_qdevice_poll() -> None:
     """After a membership change, synchronization does not end until the device polls."""
     cluster = pair()
     conn = live_device(cluster, 1)
@@ -266,7 +266,8 @@ def test_quorum_event_waits_for_device_to_poll() -> None:
     assert not cluster.is_synchronising(1)
 
 
-def test_wait_for_device_delays_quorum_on_other_node() -> None:
+def test_slow_device_delays_events_on_other_nodes() -> None:
+    """Node 2 stays in synchronization while corosync waits for the device on node 1 to poll."""
     cluster = cluster_of(3, device=ONE_VOTE)
     live_device(cluster, 1)
     client = tracker(cluster, 2)
@@ -288,14 +289,16 @@ def test_device_is_dead_after_sync_timeout() -> None:
     assert InfoFlags.QDEVICE_ALIVE not in info(cluster, 1).flags
 
 
-def test_sync_skips_device_that_never_polled() -> None:
+def test_idle_device_does_not_delay_membership_change() -> None:
+    """The device is registered, but has never polled."""
     cluster = pair()
     register(cluster, 1)
     cluster.kill(2)
     assert not cluster.is_synchronising(1)
 
 
-def test_sync_ends_when_device_is_unregistered() -> None:
+def test_node_stops_waiting_for_removed_device() -> None:
+    """Unregistering the device ends the synchronization that follows a membership change."""
     cluster = pair()
     conn = live_device(cluster, 1)
     cluster.kill(2)
@@ -304,7 +307,7 @@ def test_sync_ends_when_device_is_unregistered() -> None:
     assert not cluster.is_synchronising(1)
 
 
-def test_sync_ends_when_node_with_device_dies() -> None:
+def test_sync_does_not_wait_for_qdevice_of_dead_node() -> None:
     cluster = cluster_of(3, device=ONE_VOTE)
     live_device(cluster, 1)
     cluster.kill(3)
@@ -313,7 +316,7 @@ def test_sync_ends_when_node_with_device_dies() -> None:
     assert not cluster.is_synchronising(2)
 
 
-def test_getquorate_waits_for_device_to_poll() -> None:
+def test_getquorate_blocks_during_membership_sync() -> None:
     """After a membership change, the response is delayed until synchronization ends."""
     cluster = pair()
     conn = live_device(cluster, 1)
@@ -323,7 +326,7 @@ def test_getquorate_waits_for_device_to_poll() -> None:
     assert sent_to(client, poll(cluster, conn)) == [Response(GetQuorate(), value=True)]
 
 
-def test_disconnected_client_gets_no_late_response() -> None:
+def test_pending_response_is_dropped_on_disconnect() -> None:
     cluster = pair()
     conn = live_device(cluster, 1)
     client = cluster.connect(1, ServiceKind.QUORUM)
@@ -349,16 +352,17 @@ def device_votes(cluster: Cluster) -> list[int]:
     return [info(cluster, nodeid).qdevice_votes for nodeid in cluster.nodes]
 
 
-def test_higher_device_votes_win_when_nodes_rejoin() -> None:
+def test_qdevice_vote_increase_survives_rejoin() -> None:
+    """When a partition heals, the rejoining node adopts the higher number of device votes."""
     assert device_votes(split_and_set(1, to=2)) == [2, 2, 2, 2, 2]
 
 
-def test_rejoining_node_restores_old_device_votes() -> None:
+def test_rejoin_undoes_lowering_of_device_votes() -> None:
     """Node 3 speaks first, so node 1 is quorate when its own message arrives."""
     assert device_votes(split_and_set(2, to=1)) == [2, 2, 2, 2, 2]
 
 
-def test_only_inquorate_node_adopts_lower_device_votes() -> None:
+def test_node_can_learn_lower_qdevice_votes_on_rejoin() -> None:
     """The device's votes decrease only on an inquorate node that hears from a quorate node.
 
     Node 1 announces the old, higher votes, and quorate nodes always accept an increase.

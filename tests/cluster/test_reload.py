@@ -84,7 +84,7 @@ def test_setvotes_is_allowed_with_two_node() -> None:
     assert (info(cluster, 1, of=2).node_votes, info(cluster, 1).total_votes) == (2, 3)
 
 
-def test_disconnect_does_not_affect_other_clients() -> None:
+def test_response_arrives_if_other_client_leaves() -> None:
     """Responses that are deferred during synchronization still reach the remaining client."""
     cluster = cluster_of(2, device=DeviceConfig(votes=1))
     device = live_device(cluster, 1)
@@ -97,7 +97,7 @@ def test_disconnect_does_not_affect_other_clients() -> None:
     assert [len(sent_to(client, outputs)) for client in clients] == [0, 1]
 
 
-def test_joining_node_adopts_lower_quorum() -> None:
+def test_lowered_expected_votes_apply_to_joining_node() -> None:
     cluster = cluster_of(9)
     cluster.kill(7, 8, 9)
     cluster.partition({1, 2, 3, 4, 5}, {6})

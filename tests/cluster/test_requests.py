@@ -130,7 +130,7 @@ def test_inquorate_node_accepts_setexpected() -> None:
     assert (info(cluster, 1).node_expected_votes, info(cluster, 1).quorum) == (9, 5)
 
 
-def test_setexpected_responds_before_events() -> None:
+def test_setexpected_response_precedes_notification() -> None:
     cluster = cluster_of(3)
     client = tracker(cluster, 1, context=8)
     request = SetExpected(4)
@@ -190,7 +190,7 @@ def test_trackstart_events_precede_its_response(flags: TrackFlags) -> None:
     ]
 
 
-def test_changes_only_flag_omits_initial_state() -> None:
+def test_track_changes_only_sends_no_initial_event() -> None:
     cluster = cluster_of(1)
     conn = cluster.connect(1, ServiceKind.VOTEQUORUM)
     request = TrackStart(TrackFlags.CHANGES_ONLY, 7)
@@ -303,7 +303,7 @@ def test_merged_nodes_are_reported_as_joined() -> None:
     ]
 
 
-def test_change_during_sync_sends_one_quorum_event() -> None:
+def test_brief_partition_sends_one_quorum_event() -> None:
     """A second membership change during synchronization supersedes the first."""
     cluster = cluster_of(3, device=DeviceConfig(votes=1))
     live_device(cluster, 1)
@@ -322,7 +322,7 @@ def test_unknown_quorum_model_is_rejected() -> None:
     assert response_to(cluster.request(conn, ModelGetType(2)), conn).error is CsErrorCode.INVALID_PARAM
 
 
-def test_quorum_trackstart_sends_state() -> None:
+def test_trackstart_reports_members_and_quorum() -> None:
     """The initial nodelist has no joined or left nodes."""
     cluster = cluster_of(2)
     conn = cluster.connect(1, ServiceKind.QUORUM)
@@ -335,7 +335,7 @@ def test_quorum_trackstart_sends_state() -> None:
     ]
 
 
-def test_quorum_second_trackstart_fails() -> None:
+def test_calling_quorum_trackstart_twice_fails() -> None:
     cluster = cluster_of(1)
     conn = quorum_client(cluster, 1, model=0)
     outputs = cluster.request(conn, TrackStart(TrackFlags.CHANGES))
@@ -348,7 +348,7 @@ def test_quorum_trackstop_always_succeeds() -> None:
     assert response_to(cluster.request(conn, TrackStop()), conn).error is CsErrorCode.OK
 
 
-def test_quorum_rejects_unknown_request() -> None:
+def test_quorum_service_rejects_getinfo_request() -> None:
     cluster = cluster_of(1)
     conn = cluster.connect(1, ServiceKind.QUORUM)
     assert response_to(cluster.request(conn, GetInfo()), conn).error is CsErrorCode.INVALID_PARAM
@@ -365,7 +365,7 @@ def test_killed_node_closes_its_connections() -> None:
         cluster.request(conn, GetInfo())
 
 
-def test_connection_stays_closed_on_restart() -> None:
+def test_old_connection_fails_after_node_restarts() -> None:
     cluster = cluster_of(2)
     conn = tracker(cluster, 1)
     cluster.kill(1)
@@ -390,7 +390,8 @@ def test_no_events_after_disconnect() -> None:
 # -- rings -----------------------------------------------------------------------------------------------
 
 
-def test_first_ring_id_has_own_nodeid_and_seq_5() -> None:
+def test_new_node_starts_with_ring_id_seq_5() -> None:
+    """The first ring id has the node's own id and the sequence number 5."""
     cluster = Cluster(ClusterConfig.of(3))
     cluster.up(2)
     assert cluster.node(2).ring_id == RingId(2, 5)
@@ -406,7 +407,7 @@ def test_ring_id_after_split_and_merge() -> None:
     assert cluster.node(1).ring_id == RingId(1, 21)
 
 
-def test_ring_sequence_survives_restart() -> None:
+def test_ring_id_keeps_increasing_after_restart() -> None:
     cluster = Cluster(ClusterConfig.of(1))
     cluster.up(1)
     cluster.kill(1)
@@ -414,7 +415,8 @@ def test_ring_sequence_survives_restart() -> None:
     assert cluster.node(1).ring_id == RingId(1, 10)
 
 
-def test_unchanged_partition_keeps_ring_id() -> None:
+def test_ring_id_is_kept_if_members_stay_the_same() -> None:
+    """A split within the other partition does not change this partition's ring id."""
     cluster = cluster_of(4)
     cluster.partition({1, 2}, {3, 4})
     before = cluster.node(1).ring_id
@@ -428,7 +430,8 @@ def test_token_loss_changes_ring_id_but_not_members() -> None:
     assert (cluster.node(1).ring_id, cluster.node(1).members) == (RingId(1, 13), (1, 2, 3))
 
 
-def test_partition_keeps_remaining_nodes_together() -> None:
+def test_isolating_a_node_leaves_two_partitions() -> None:
+    """The nodes that the call doesn't list stay together."""
     cluster = cluster_of(4)
     cluster.partition({2})
     assert cluster.partitions() == [(1, 3, 4), (2,)]
@@ -456,7 +459,8 @@ def test_clock_cannot_go_backwards() -> None:
         cluster_of(1).advance(-1)
 
 
-def test_clock_has_no_rounding_error() -> None:
+def test_simulated_clock_advances_exactly() -> None:
+    """Ten steps of 0.1 seconds add up to exactly one second, without a rounding error."""
     cluster = cluster_of(1)
     for _ in range(10):
         cluster.advance(0.1)
@@ -482,7 +486,7 @@ def test_runtime_cmap_keys_have_expected_defaults() -> None:
     }
 
 
-def test_lowest_node_id_is_unset_without_quorum() -> None:
+def test_inquorate_node_has_no_lowest_node_id_key() -> None:
     cluster = Cluster(ClusterConfig.of(3))
     cluster.up(1)
     assert "lowest_node_id" not in runtime(cluster, 1)

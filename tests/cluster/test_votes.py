@@ -62,7 +62,7 @@ def test_expected_votes_are_raised_to_total_votes() -> None:
     assert (info(cluster, 1).highest_expected, info(cluster, 1).quorum) == (5, 3)
 
 
-def test_node_loss_does_not_lower_quorum() -> None:
+def test_required_votes_stay_same_when_nodes_die() -> None:
     cluster = cluster_of(5)
     cluster.kill(4, 5)
     assert (info(cluster, 1).quorum, info(cluster, 1).total_votes) == (3, 3)

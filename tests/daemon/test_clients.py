@@ -306,7 +306,7 @@ async def test_cmap_rejects_unknown_track_flags(cluster: SimulatedCluster) -> No
 
 
 @pytest.mark.parametrize("value", [1, 7])
-async def test_wait_for_all_can_be_cancelled(transport: TransportName, value: int) -> None:
+async def test_cmap_key_can_cancel_wait_for_all(transport: TransportName, value: int) -> None:
     """Setting quorum.cancel_wait_for_all makes a waiting majority quorate."""
     from votequorum_ipc.ipc import connect
     from votequorum_ipc.wire import cmap as cmap_wire
@@ -357,7 +357,7 @@ async def test_pending_call_raises_if_node_is_killed(pair: SimulatedCluster) -> 
         pair.kill(1)
 
 
-async def test_clients_are_closed_with_the_cluster(transport: TransportName) -> None:
+async def test_stopping_simulator_closes_its_clients(transport: TransportName) -> None:
     async with simulated_cluster(2, transport=transport) as cluster:
         vq = await cluster.connect(1)
     await assert_raises(BadHandle, vq.getinfo())

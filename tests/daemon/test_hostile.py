@@ -160,9 +160,8 @@ async def test_server_tolerates_bad_ring_buffer_metadata(
         responses.close()
 
 
-async def test_all_requests_are_served_after_one_wakeup(
-    hostile: HostileClient, good_client: Votequorum
-) -> None:
+async def test_burst_of_requests_is_fully_answered(hostile: HostileClient, good_client: Votequorum) -> None:
+    """The client writes 60 requests to the ring buffer, but wakes the server only once."""
     ring = Ring.open(hostile.response.request, 8192)
     responses = Ring.open(hostile.response.response, 8192)
     try:
@@ -305,7 +304,9 @@ CONTROLS: dict[str, Callable[[str], Any]] = {
 
 
 @pytest.mark.parametrize("corruption", CONTROLS)
-async def test_corrupt_control_file_is_ignored(sockets: SimulatedCluster, corruption: str) -> None:
+async def test_server_tolerates_corrupt_libqb_control_file(
+    sockets: SimulatedCluster, corruption: str
+) -> None:
     good_client, hostile = await sockets.connect(1), await HostileClient.connect(sockets)
     with datagram(hostile) as sock:
         CONTROLS[corruption](hostile.response.request)
@@ -367,7 +368,7 @@ async def test_extra_bytes_on_setup_socket_are_ignored(sockets: SimulatedCluster
     hostile.close()
 
 
-async def test_missing_event_socket_drops_client(sockets: SimulatedCluster) -> None:
+async def test_client_without_event_socket_is_dropped(sockets: SimulatedCluster) -> None:
     """The client subscribes to events, but never creates its event socket."""
     good_client, hostile = await sockets.connect(1), await HostileClient.connect(sockets)
     with datagram(hostile) as sock:
@@ -377,7 +378,7 @@ async def test_missing_event_socket_drops_client(sockets: SimulatedCluster) -> N
     hostile.close()
 
 
-async def test_client_is_dropped_if_it_redirects_its_socket(
+async def test_client_with_broken_event_socket_is_dropped(
     sockets: SimulatedCluster,
 ) -> None:
     """The client connects its event socket elsewhere while an event is unread.
@@ -500,7 +501,7 @@ async def _corrupt_rings(
 
 
 @pytest.mark.parametrize("service", ["votequorum", "quorum"])
-async def test_unknown_track_flags_do_not_leak_memory(cluster: SimulatedCluster, service: str) -> None:
+async def test_invalid_requests_do_not_grow_server_memory(cluster: SimulatedCluster, service: str) -> None:
     """A flag enum permanently caches each unknown value that it sees, at about 400 bytes per value."""
     rounds = 100
 
@@ -528,7 +529,7 @@ def unread(sock: socket.socket) -> int:
     return int(struct.unpack("i", fcntl.ioctl(sock, termios.TIOCOUTQ, bytes(4)))[0])
 
 
-async def test_server_reads_late_notification_byte(hostile: HostileClient) -> None:
+async def test_server_tolerates_late_wakeup_from_client(hostile: HostileClient) -> None:
     """The server handles both requests on the first notification byte, so the second byte arrives late."""
     ring = Ring.open(hostile.response.request, hostile.response.max_msg_size)
     assert ring.write(GETINFO)

@@ -58,7 +58,7 @@ async def test_losing_one_of_two_links_keeps_membership(
     assert (values["connected"], values["up_count"], values["down_count"]) == (1, 1, 1)
 
 
-async def test_trimming_history_does_not_change_counters(
+async def test_link_counters_stay_correct_after_many_flaps(
     cluster: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Trimming the history of link states must not change the up and down counts."""

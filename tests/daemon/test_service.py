@@ -49,6 +49,6 @@ async def test_busy_service_returns_try_again():
     assert await ping(service) == CsErrorCode.TRY_AGAIN
 
 
-def test_handler_for_request_without_id_raises():
+def test_registering_a_handler_requires_a_request_id():
     with pytest.raises(ValueError, match="no fixed id"):
         routes((request("any", None, "req_any"), Ping.ping))

@@ -63,7 +63,7 @@ def test_malformed_message_is_explained():
     assert describe(votequorum.GETINFO_RESPONSE, b"").startswith("malformed: ")
 
 
-def test_mutating_requests_are_identified():
+def test_requests_are_classed_as_read_or_write():
     assert changes(votequorum.SETVOTES)
     assert not changes(votequorum.GETINFO)
     assert not changes(cmap.SET_RESPONSE)

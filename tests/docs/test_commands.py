@@ -121,7 +121,7 @@ def test_documented_commands_are_valid(page: Path) -> None:
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
-def test_file_arguments_exist(page: Path) -> None:
+def test_paths_in_documented_commands_exist(page: Path) -> None:
     ours = {path.name for path in ROOT.iterdir() if path.is_dir()} - {"dist", "build"}
     named = {
         word for words in commands(page) for word in words if word.partition("/")[0] in ours and "/" in word
@@ -137,7 +137,7 @@ def test_commands_are_extracted_from_pages() -> None:
     assert ["votequorum-ipc", "monitor", "--live"] in found["live"]
 
 
-def test_invalid_command_is_detected() -> None:
+def test_typos_in_documented_commands_are_found() -> None:
     assert check_votequorum_ipc(["status", "--jsn"]) == "--jsn"
     assert check_votequorum_ipc(["stauts"]) == "no subcommand stauts"
     assert check_votequorum_ipc(["cmap", "get", "--binary", "a.key"]) == ""

@@ -55,7 +55,7 @@ def test_corrected_example_has_one_leader():
     assert leaders_under(NAIVE + FIX, [("pause", 1)]) == {1}
 
 
-def test_immediate_takeover_allows_two_leaders():
+def test_example_needs_delay_to_avoid_two_leaders():
     """Detecting a hang is not enough: two leaders remain if the majority restarts."""
     majority_restarts = [("partition", (1,)), ("kill", 2), ("kill", 3), ("up", 2), ("up", 3)]
     without_hold_off = FIX.replace("> hold_off", "> 0")

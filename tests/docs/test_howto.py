@@ -159,7 +159,7 @@ def test_example_script_reports_quorum(served: Served) -> None:
     assert (done.stdout, done.stderr, done.returncode) == ("quorate\n", "", 0)
 
 
-def test_script_without_quorum_provider_exits_1(start_daemon) -> None:
+def test_example_fails_without_quorum_provider(start_daemon) -> None:
     """Such a daemon claims to be quorate, even on an isolated node."""
     daemon = start_daemon(Config(provider=None))
     done = daemon.run([sys.executable, "-c", block("check-in-a-script")])
@@ -207,7 +207,7 @@ def test_device_example_exits_1_without_corosync(host: Host, tmp_path: Path) -> 
     assert done.returncode == 1
 
 
-def test_qdevice_status_explains_the_vote(served: Served, tmp_path: Path) -> None:
+def test_status_command_shows_who_holds_the_lease(served: Served, tmp_path: Path) -> None:
     program = block("write-a-device").replace("sys.argv[1]", repr(str(tmp_path)))
     with running(served.host, program):
         eventually(lambda: "node 1 holds the lease" in on_host(served.host, "qdevice", "status").stdout)

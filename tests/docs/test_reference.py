@@ -95,7 +95,7 @@ def test_constant_names_match_c(prefix: str, flags: type[enum.Enum]) -> None:
     assert listed == {f"`{prefix}{name}`": f"`{flags.__name__}.{name}`" for name in flags.__members__}
 
 
-def test_help_describes_every_field() -> None:
+def test_class_docstrings_describe_every_field() -> None:
     """`help()` shows a class's docstring, but not the strings that follow its fields."""
     exported = [getattr(votequorum_ipc, name) for name in votequorum_ipc.__all__]
     values = [cls for cls in exported if hasattr(cls, "__match_args__")]

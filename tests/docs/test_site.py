@@ -72,7 +72,7 @@ def test_subcommands_have_pages() -> None:
 
 
 @pytest.mark.parametrize("page", command_pages(), ids=MAN_PAGES)
-def test_page_lists_every_option(page) -> None:
+def test_every_cli_option_is_documented(page) -> None:
     text = _render(page, command_pages(), for_man=False)
     terms = " ".join(re.findall(r"^`(-.*)`\n: ", text, re.MULTILINE))
     options = [each for each in page.command.params if isinstance(each, click.Option) and not each.hidden]

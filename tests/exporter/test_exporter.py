@@ -331,7 +331,7 @@ def _write_until(number: signal.Signals, path: Path, address: str) -> None:
         assert process.wait(DEADLINE) == 0
 
 
-def test_address_without_service_name_is_rejected() -> None:
+def test_invalid_corosync_address_is_rejected() -> None:
     """The address must contain `{service}` or end in a service name."""
     result = run_cli("exporter", "--address", "@leads-to-one-service")
     assert (result.returncode, result.stdout, result.stderr.count("\n")) == (1, "", 1)

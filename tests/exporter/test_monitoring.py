@@ -35,7 +35,7 @@ def test_metrics_table_is_up_to_date() -> None:
     assert DOCUMENT.read_text() == document(), "run: python -m tools.monitoring.document"
 
 
-def test_queries_use_existing_metrics() -> None:
+def test_alerts_and_dashboard_use_known_metrics() -> None:
     known = {metric.name for metric in METRICS}
     assert alerts()
     assert ALERTS.count("- alert:") == len(alerts())

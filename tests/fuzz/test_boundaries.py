@@ -54,19 +54,19 @@ def test_generated_requests_have_long_lists():
         c.Struct("n" / c.Byte, "items" / c.Byte[c.this.n]),
     ],
 )
-def test_generated_values_fit_size_limited_fields(field):
+def test_generated_values_respect_size_limits(field):
     for value in sample(values_of(field), 60):
         field.build(value)
 
 
-def test_generated_faults_are_mostly_distinct():
+def test_generated_server_faults_are_varied():
     """Each case costs a process, so hypothesis must not spend most cases on variants of the previous one."""
     scripts = sample(server_scripts("shm", damage=False), 120)[60:]
     faults = [repr(fault) for script in scripts for fault in script.faults]
     assert len(set(faults)) > 0.6 * len(faults)
 
 
-def test_request_type_without_an_id_is_generated():
+def test_fuzzer_supports_requests_without_an_id():
     serial = wire.ServiceMessages("serial")
     serial.request("ask", None, "n" / c.Int64un)
     stop = serial.request("stop", None, c.Const(b"stop"))

@@ -71,7 +71,7 @@ def test_guided_fuzzing_starts_with_corpus(tmp_path: Path) -> None:
     assert tried == [b"first"]
 
 
-def test_guided_fuzzing_raises_without_coverage(tmp_path: Path) -> None:
+def test_guided_fuzzing_needs_instrumented_daemon(tmp_path: Path) -> None:
     with pytest.raises(NoCoverage, match="set COROSYNC to an instrumented daemon"):
         fuzz(
             Target("plain", "", st.none(), lambda: contextlib.nullcontext(SimpleNamespace(check=print))),
@@ -90,7 +90,8 @@ def test_guided_fuzzing_needs_instrumented_corosync(
     assert "set COROSYNC to an instrumented daemon" in capsys.readouterr().err
 
 
-def test_coverage_is_read_from_shared_file() -> None:
+def test_fuzzer_counts_each_covered_edge_once() -> None:
+    """The daemons report their coverage through a shared file."""
     with edges_of_daemons() as edges:
         with Path(os.environ[VARIABLE]).open("r+b") as file:
             file.seek(EDGES - 1)

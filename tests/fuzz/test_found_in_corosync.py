@@ -121,7 +121,7 @@ def test_crash_report_includes_earlier_steps(
     assert report.startswith("looks like: truncated_file_twice\n")
 
 
-def test_bug_table_lists_installed_version(real_corosync: None) -> None:
+def test_bug_list_covers_installed_corosync_version(real_corosync: None) -> None:
     version = installation.version_text()
     wanted = "main" if version.endswith("+main") else f"{version}, "
     assert f"| {wanted}" in next(
@@ -149,7 +149,7 @@ print(attack("@{service}", truncated_file.STEPS, patience=30))
     ids=["listed in uidgid", "not listed"],
 )
 @pytest.mark.real_root
-def test_only_authorized_user_can_crash_daemon(
+def test_crashing_corosync_requires_ipc_access(
     start_daemon: StartDaemon, uids: tuple[int, ...], seen: str
 ) -> None:
     daemon = start_daemon(Config(uids=uids))

@@ -114,7 +114,7 @@ def test_report_has_number_of_cases(tmp_path: Path) -> None:
     assert report.rate > 0
 
 
-def test_fuzz_report_includes_summary_from_target(tmp_path: Path) -> None:
+def test_fuzz_target_can_add_text_to_report(tmp_path: Path) -> None:
     report = fuzz(target(Measuring), minutes=1, cases=100, directory=tmp_path)
     assert report.summary.startswith("the largest was ")
     assert report.summary != "the largest was 0"
@@ -134,7 +134,8 @@ def test_failure_is_shrunk_stored_and_replayed(tmp_path: Path) -> None:
         replay(target(Bounded), "other", tmp_path)
 
 
-def test_replay_accepts_old_class_names(tmp_path: Path) -> None:
+def test_failure_saved_in_old_format_is_replayed(tmp_path: Path) -> None:
+    """A saved failure may still use `Event`, the former name of `SendEvent`."""
     path = failures.path_of("numbers", "old", tmp_path)
     path.parent.mkdir(parents=True)
     path.write_text(
@@ -197,7 +198,7 @@ def test_known_failures_are_loaded_from_file(tmp_path: Path) -> None:
     assert session.unknown_part(case) != case
 
 
-def test_known_bugs_are_avoided_with_two_clients(tmp_path: Path) -> None:
+def test_two_client_fuzzer_skips_known_bugs(tmp_path: Path) -> None:
     connect = Connect(0, "votequorum")
     ask, stop = (Send(0, b"", about=f"votequorum {name} request") for name in ("getinfo", "trackstop"))
     (tmp_path / FILE).write_text(json.dumps([[ask.about, stop.about]]))
@@ -252,7 +253,7 @@ def test_time_limit_stops_fuzzer_if_setup_hangs(tmp_path: Path) -> None:
     assert (report.cases, report.failures) == (0, [])
 
 
-def test_time_limit_stops_case_that_catches_timeout(
+def test_fuzz_case_cannot_suppress_the_time_limit(
     tmp_path: Path, deadline: clock.Deadline, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """If a case suppresses `OutOfTime`, a second alarm raises it again."""
@@ -291,7 +292,7 @@ def unraisable(monkeypatch: pytest.MonkeyPatch) -> list[type[BaseException]]:
 
 
 @pytest.mark.parametrize("expected", [clock.OutOfTime, clock.Hangs])
-def test_alarm_in_finalizer_is_retried(expected, unraisable) -> None:
+def test_timeout_during_finalizer_is_not_lost(expected, unraisable) -> None:
     """The alarm can also fire in a garbage collector callback, such as the one that hypothesis installs."""
     deadline = clock.Deadline()
 
@@ -310,7 +311,8 @@ def test_alarm_in_finalizer_is_retried(expected, unraisable) -> None:
         run_case()
 
 
-def test_other_finalizer_errors_are_shown(unraisable) -> None:
+def test_time_limit_does_not_hide_errors_in_del(unraisable) -> None:
+    """The deadline suppresses only its own alarm in `__del__`, not other exceptions."""
     with clock.Deadline().enforced():
         Finalizer(lambda: 1 / 0)
     assert unraisable == [ZeroDivisionError]
@@ -346,7 +348,8 @@ def check(case: int) -> None:
 """
 
 
-def test_fuzzer_crash_is_reported_by_next_run(tmp_path: Path) -> None:
+def test_input_that_kills_the_fuzzer_is_saved(tmp_path: Path) -> None:
+    """The next run reports the input as a failure."""
     own = tmp_path / "deadly.py"
     own.write_text(FATAL_TARGET)
     argv = [sys.executable, "-m", "fuzz", str(own), "--corpus", str(tmp_path)]
@@ -361,7 +364,7 @@ def test_fuzzer_crash_is_reported_by_next_run(tmp_path: Path) -> None:
     assert int(text.rpartition("CASE = ")[2]) >= 1000
 
 
-def test_other_fuzzer_process_is_not_seen_as_crash(tmp_path: Path) -> None:
+def test_concurrent_fuzz_run_causes_no_failure(tmp_path: Path) -> None:
     """The in-progress file of another fuzz run only counts as a crash once that process has exited."""
     directory = tmp_path / "numbers"
     directory.mkdir()
@@ -420,7 +423,7 @@ def machine(session: Bounded, ended: Callable[[Any], None]) -> type[RuleBasedSta
     return Machine
 
 
-def test_state_machine_steps_are_stored(tmp_path: Path) -> None:
+def test_failing_state_machine_case_is_saved(tmp_path: Path) -> None:
     whole = Target(
         "steps",
         "Numbers are small.",

@@ -148,7 +148,8 @@ def test_arbitrary_bytes_shrink_to_empty() -> None:
 
 @pytest.mark.parametrize("services", [("quorum",), ("cmap", "cfg")])
 @pytest.mark.parametrize("kind", Kind)
-def test_select_by_service_and_kind(services: tuple[str, ...], kind: Kind) -> None:
+def test_messages_can_be_filtered_by_service(services: tuple[str, ...], kind: Kind) -> None:
+    """Layouts are selected by both service and kind of message."""
     selected = layouts(services=services, kinds=(kind,))
     expected = {(name, layout) for name in services for layout in SERVICES[name] if layout.kind is kind}
     assert expected
@@ -212,7 +213,7 @@ def test_corrupt_shm_values_fit_in_32_bits(lie: Any) -> None:
 
 
 @pytest.mark.thorough
-def test_ring_operations_shrink_to_one_large_write() -> None:
+def test_ring_buffer_strategy_shrinks_well() -> None:
     script = shrunk(
         ring_scripts(),
         lambda script: any(isinstance(step, Write) and step.size > 24 for step in script.steps),
@@ -222,7 +223,7 @@ def test_ring_operations_shrink_to_one_large_write() -> None:
     assert large == [script.steps[-1]]
 
 
-def test_ring_buffer_test_data_does_not_repeat() -> None:
+def test_generated_payload_has_no_repeating_pattern() -> None:
     data = Write(size=4096, fill=7).data
     words = [data[index : index + 4] for index in range(0, len(data), 4)]
     assert len(set(words)) == len(words)
@@ -230,7 +231,7 @@ def test_ring_buffer_test_data_does_not_repeat() -> None:
 
 
 @pytest.mark.thorough
-def test_server_actions_shrink_to_a_single_action() -> None:
+def test_failing_server_script_shrinks_to_one_step() -> None:
     script = shrunk(server_scripts(), lambda script: any(isinstance(a, Damage) for a in script.actions), 1)
     assert len(script.actions) == 1
     assert script == ServerScript("shm", actions=script.actions)
@@ -275,7 +276,7 @@ def test_client_steps_can_be_limited_to_valid_ones(steps: tuple[Step, ...]) -> N
 
 @given(server_scripts(damage=False))
 @many
-def test_fuzz_server_can_send_only_well_framed_data(script: ServerScript) -> None:
+def test_damage_false_generates_intact_messages(script: ServerScript) -> None:
     """With `damage=False`, messages have the right size and are not late, repeated or reordered."""
     assert (script.paths, script.cut) == (ServerScript().paths, None)
     for action in script.actions:
@@ -310,7 +311,7 @@ def test_steps_that_hit_known_bugs_are_removed() -> None:
     assert known.unknown_part(steps) == (steps[0], steps[1], steps[4])
 
 
-def test_request_label_names_the_receiving_service() -> None:
+def test_requests_are_classified_by_target_service() -> None:
     request = Send(0, b"\7\0\0\0", about="cmap track_add request")
     assert features([Connect(0, "cfg"), request])[1] == {"cfg request 7"}
     assert features([Connect(0, "cmap"), request])[1] == {"cmap track_add request"}
@@ -385,7 +386,7 @@ def test_enum_repr_can_be_evaluated() -> None:
 
 @given(frame_bursts(), ring_bursts())
 @some
-def test_bulk_mutations_are_deterministic(frames: FrameBurst, ring: RingBurst) -> None:
+def test_same_seed_gives_same_mutations(frames: FrameBurst, ring: RingBurst) -> None:
     assert list(frames.variants()) == list(frames.variants())
     assert list(ring.variants(3072)) == list(ring.variants(3072))
     assert len(set(frames.variants())) > frames.count / 2

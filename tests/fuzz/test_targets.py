@@ -50,7 +50,9 @@ def run(target: Target, session: Session, seed: int, examples: int) -> None:
     ],
 )
 @pytest.mark.filterwarnings("ignore:Generating overly large repr")  # Failing cases can be very long.
-def test_fuzz_target_finds_no_failure(target: Target, session: Session, seed: int, share: int) -> None:
+def test_every_target_passes_a_short_fuzz_run(
+    target: Target, session: Session, seed: int, share: int
+) -> None:
     print(f"seed {seed}")  # pytest shows this output if the test fails.
     run(target, session, seed, target.examples // share)
 

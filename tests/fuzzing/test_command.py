@@ -73,7 +73,7 @@ def test_server_ignoring_sigterm_is_killed(monkeypatch: pytest.MonkeyPatch) -> N
 
 
 @pytest.mark.parametrize("services", [None, [ServiceMessages("shop")]])
-def test_server_may_offer_custom_service(services) -> None:
+def test_server_under_test_can_use_any_service_name(services) -> None:
     source = LISTEN.replace(NAME, f"{NAME}-shop") + WAIT
     with (
         serving([sys.executable, "-IS", "-c", source], f"@{NAME}-{{service}}", services=services),

@@ -143,7 +143,7 @@ async def test_fake_server_matches_reply_to_request_type(transport):
     assert [PRICE.decode(data).price for data in prices] == [99, 0]
 
 
-def test_health_check_sends_custom_request():
+def test_server_liveness_probe_can_be_customized():
     silent = ServerScript(actions=(cases.Act.NEVER,), services=(shop,))
     with hostile_server(silent) as address:
         assert attack(address, (Connect(0, shop),), patience=30) == "served"
@@ -178,7 +178,8 @@ def sent(steps):
         (0, -22, "refused: the probe failed with error -22"),
     ],
 )
-def test_server_health_check_requires_success_code(success_code, error, expected):
+def test_server_is_unhealthy_if_it_returns_an_error(success_code, error, expected):
+    """The response to the probe request must have the success code that the service declares."""
     store = store_with(
         probe=lambda m: m.ping.encode(),
         success_code=lambda m: success_code,
@@ -189,7 +190,7 @@ def test_server_health_check_requires_success_code(success_code, error, expected
         assert re.match(expected, attack(address, steps, patience=30))
 
 
-def test_recorded_steps_can_use_custom_service():
+def test_fuzzer_reuses_recording_of_custom_service():
     """A recorded step names its service by a string, which must resolve to the declaration."""
     recorded = (Connect(0, "shop"), Send(0, STOP.encode(), about="recorded"))
     strategy = attacks(services=[shop], conversations=[recorded], damage=False)
@@ -198,7 +199,7 @@ def test_recorded_steps_can_use_custom_service():
     assert dataclasses.replace(steps[0], service="cmap").declaration is None
 
 
-def test_builtin_health_check_is_chosen_by_name():
+def test_custom_quorum_service_gets_health_check():
     """A custom declaration named "quorum" still gets the health check of the built-in service."""
     mine = wire.ServiceMessages("quorum")
     failure = Reply(Frame("quorum", "getquorate response", {"error": 12, "quorate": 0}))
@@ -206,7 +207,7 @@ def test_builtin_health_check_is_chosen_by_name():
         assert attack(address, (Connect(0, mine),), patience=30).startswith("refused: ")
 
 
-def test_printed_fuzz_step_is_valid_python():
+def test_custom_service_is_printed_as_a_variable():
     """A custom service is printed as a variable name, and a built-in service as a string."""
     step = eval(pretty(Connect(0, shop)), vars(cases) | {"shop": shop})
     assert (step.service, step.declaration) == ("shop", shop)

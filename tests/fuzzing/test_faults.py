@@ -51,7 +51,7 @@ def test_client_succeeds_without_faults(client, transport):
     assert {"name simulated", "quorate 1", "nodes 3", "members 1", "delivered hello"} <= set(lines)
 
 
-def test_client_receives_injected_cmap_string(client):
+def test_fault_can_replace_a_cmap_string(client):
     """`cmap_get_string` makes two calls that must agree, and relies on the terminator."""
     fault = Fault("cmap", "get response", {"type": 11, "value": b"x" * 65})
     assert "name " + "x" * 64 in output(client, fault)
@@ -69,7 +69,7 @@ def test_strategy_can_generate_early_disconnect():
     assert first(scripts, lambda script: fault in script.faults)
 
 
-def test_dispatch_fails_after_disconnect(client):
+def test_dispatch_fails_if_server_disconnects(client):
     status = Fault("votequorum", "status response", Act.ANSWER_AND_CLOSE)
     assert "votequorum_dispatch failed with 2" in output(client, status)
 

@@ -18,7 +18,7 @@ from votequorum_ipc.wire import message_id, votequorum
 TOOL = conversations(DIRECTORY / "quorumtool.pcap.gz")
 
 
-def test_recording_converts_to_steps() -> None:
+def test_pcap_file_is_converted_to_fuzz_steps() -> None:
     steps = next(steps for steps in TOOL if steps[0] == Connect(0, "votequorum"))
     assert isinstance(steps[1], Send)
     assert message_id(steps[1].data) == votequorum.TRACKSTART.id

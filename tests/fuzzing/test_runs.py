@@ -30,7 +30,8 @@ def test_leak_check_is_opt_in(c_server, tmp_path):
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-def test_fuzzer_reuses_handle_from_server_response(transport):
+def test_fuzzer_can_advance_a_cmap_iterator(transport):
+    """The fuzzer copies the iterator handle from the server's response into its next request."""
     start = Send(0, cmap.ITER_INIT.encode(prefix=""))
     advance = Send(0, cmap.ITER_NEXT.encode(iter_handle=99), reuse=("iter_handle",))
     with running_server(ServerScript(transport, healthy=True)) as server:

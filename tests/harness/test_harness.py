@@ -40,7 +40,8 @@ def test_quorumtool_can_query_daemon(daemon: Daemon) -> None:
     assert "Quorate:          Yes" in shown.stdout
 
 
-def test_libquorum_v0_and_v1_report_members(shm_daemon: Daemon) -> None:
+def test_libquorum_wrapper_receives_notifications(shm_daemon: Daemon) -> None:
+    """The wrapper supports both of libquorum's models, v0 and v1."""
     ring = (1, ring_seq(shm_daemon))
     with CQuorum(model=0) as model0, CQuorum(model=1) as model1:
         assert (model0.trackstart(), model1.trackstart()) == (CS_OK, CS_OK)
@@ -135,7 +136,7 @@ def test_two_node_option_keeps_both_halves_quorate(start_cluster: StartCluster) 
     assert [status and status.quorate for status in pair.statuses().values()] == [True, True]
 
 
-def test_configured_device_can_vote(start_daemon: StartDaemon) -> None:
+def test_harness_can_configure_a_quorum_device(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(device=Device(votes=1)))
     ring_id = (1, ring_seq(daemon))
     with daemon.namespace(), CVotequorum() as device:

@@ -102,7 +102,7 @@ async def test_error_in_shielded_call_is_propagated() -> None:
         await shielded(FOREVER, fail)
 
 
-def test_shielded_call_finishes_at_loop_shutdown() -> None:
+def test_asyncio_shutdown_waits_for_shielded_call() -> None:
     done = []
     is_ending = asyncio.Event()
 
@@ -191,7 +191,7 @@ def server_thread(request: pytest.FixtureRequest) -> Any:
 
 
 @all_backends(uvloop=True)
-async def test_wait_for_any_consumes_no_event(server_thread: ServerThread) -> None:
+async def test_waiting_on_connections_leaves_events_queued(server_thread: ServerThread) -> None:
     connections = [await connect("held", address=server_thread.address) for _ in range(3)]
     first, second, third = connections
     assert not await wait_for_any(connections, 0.01)
@@ -214,7 +214,8 @@ async def test_wait_for_any_consumes_no_event(server_thread: ServerThread) -> No
 
 
 @all_backends(without={"blocking": TASKS}, uvloop=True)
-async def test_wait_for_any_allows_concurrent_calls(server_thread: ServerThread) -> None:
+async def test_requests_work_while_a_task_awaits_events(server_thread: ServerThread) -> None:
+    """One task waits in `wait_for_any` while other tasks send requests on the same connections."""
     events: list[int] = []
     async with (
         await connect("held", address=server_thread.address) as first,
@@ -264,7 +265,9 @@ async def test_cancelled_wait_for_any_leaves_no_waiter(
 
 
 @all_backends(without={"blocking": TASKS}, uvloop=True)
-async def test_cancelling_twice_does_not_cancel_parent() -> None:
+async def test_cancelling_child_task_twice_is_harmless() -> None:
+    """The cancellation must not reach the parent task."""
+
     async def cancel_again() -> None:
         try:
             await sleep(FOREVER)
@@ -321,7 +324,7 @@ THREE = ["trio", "asyncio", "blocking"]
 @pytest.mark.parametrize(
     ("made", "used"), [(made, used) for made in THREE for used in [*THREE, "nothing"] if made != used]
 )
-def test_wrong_backend_raises_bad_handle(server_thread: ServerThread, made: str, used: str) -> None:
+def test_using_connection_in_other_backend_raises(server_thread: ServerThread, made: str, used: str) -> None:
     connections: list[Connection] = []
 
     async def make() -> None:

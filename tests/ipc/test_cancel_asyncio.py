@@ -343,7 +343,7 @@ async def test_request_succeeds_after_task_group_error(server_thread: ServerThre
 
 
 @all_backends(without=ASYNCIO_ONLY)
-async def test_late_cancel_sends_cleanup_request(
+async def test_request_is_undone_if_cancelled_after_response(
     server_thread: ServerThread, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Another task is waiting for an event and performs the I/O."""

@@ -61,7 +61,7 @@ async def test_close_keeps_socket_open_for_pending_response(transport):
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 @all_backends()
-async def test_cancelled_request_is_reverted_at_exit(transport):
+async def test_process_exit_rolls_back_cancelled_request(transport):
     def answer_once_exit_waits():
         eventually(lambda: exchange._unanswered[0].undo)
         clients.append(len(server.service.clients))
@@ -80,7 +80,7 @@ async def test_cancelled_request_is_reverted_at_exit(transport):
 
 
 @all_backends()
-async def test_answered_request_outlasts_client_exit():
+async def test_completed_request_is_not_reverted_at_exit():
     """Another client may rely on the registration by the time that the process exits."""
     with threaded_server("shm") as server:
         await close_with_deferred_request(server)
@@ -116,7 +116,7 @@ async def test_closing_withdraws_unread_request(shm_daemon):
         assert (await other.getinfo()).qdevice_name != "unread"
 
 
-async def test_socket_stays_open_until_request_is_read(socket_daemon):
+async def test_socket_lingers_until_daemon_reads_request(socket_daemon):
     """A datagram can't be withdrawn, and corosync may read it before it notices a disconnect."""
 
     def is_released():
@@ -130,7 +130,7 @@ async def test_socket_stays_open_until_request_is_read(socket_daemon):
     eventually(is_released)
 
 
-async def test_client_exit_waits_if_request_is_unread(socket_daemon, monkeypatch):
+async def test_exit_waits_for_daemon_to_read_request(socket_daemon, monkeypatch):
     """A stalled daemon would execute the request later, and send the response to another client."""
 
     def sleep(_):

@@ -46,7 +46,7 @@ async def test_unread_events_are_kept_in_order(
             assert await handle.next_event() == ExpectedVotesNotification(7, votes)
 
 
-async def test_idle_client_loses_no_events(
+async def test_slow_reader_loses_no_events(
     many_votes_daemon: Daemon,
 ) -> None:
     """The daemon buffers the events until the client reads them."""

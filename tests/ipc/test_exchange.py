@@ -158,7 +158,8 @@ def test_responses_match_calls_in_order() -> None:
     assert it.sends() == []
 
 
-def test_request_waits_for_response_buffer_space() -> None:
+def test_request_waits_until_its_response_fits() -> None:
+    """A request is not sent until the response buffer has space for its response."""
     it = subject(room=10)
     for _ in range(3):  # the capacity is released after each round
         for cost in (6, 4, 1):
@@ -172,7 +173,7 @@ def test_request_waits_for_response_buffer_space() -> None:
 
 
 @pytest.mark.parametrize("others", [0, 1])
-def test_call_with_huge_response_is_sent_alone(others: int) -> None:
+def test_call_expecting_huge_response_runs_alone(others: int) -> None:
     it = subject(room=10)
     it.call(b"large", 1000)
     for _ in range(others):
@@ -196,7 +197,7 @@ def test_unanswered_requests_are_limited(calls: int) -> None:
     assert it.sends() == ([b"y"] if calls == 1 else [])
 
 
-def test_nothing_is_sent_during_cluster_wide_call() -> None:
+def test_later_requests_wait_for_cluster_wide_call() -> None:
     """A `deferred` call, which may have to wait for other nodes, holds back later calls."""
     it = subject()
     it.call(b"before")
@@ -274,7 +275,7 @@ SERVERS: Final = st.fixed_dictionaries(
 
 
 @given(SERVERS, st.booleans())
-def test_request_has_same_result_if_queued_first(server: dict[str, Any], events_wanted: bool) -> None:
+def test_direct_and_queued_sends_are_equivalent(server: dict[str, Any], events_wanted: bool) -> None:
     """`send_immediately` must behave like `queue`, `send` and `receive`."""
 
     def outcome(short: bool) -> tuple[Any, ...]:
@@ -296,7 +297,7 @@ def test_request_has_same_result_if_queued_first(server: dict[str, Any], events_
 # --- calls that are cancelled ---
 
 
-def test_cancelled_unsent_call_is_not_sent() -> None:
+def test_request_cancelled_in_queue_is_never_sent() -> None:
     it = subject()
     first, second, third = it.call(b"a"), it.call(b"b", undo=lambda _: b"undo"), it.call(b"c")
     it.abandon(second)
@@ -322,7 +323,8 @@ def undoing(answer: bytes) -> bytes:
     return b"undo " + answer
 
 
-def test_cancelled_calls_are_reverted_before_next_call() -> None:
+def test_cancelled_calls_are_undone() -> None:
+    """The requests that undo them are sent in reverse order, before any later call."""
     it = subject()
     calls = [it.call(b"a", undo=undoing), it.call(b"b", undo=undoing), it.call(b"c")]
     it.send()
@@ -339,7 +341,7 @@ def test_cancelled_calls_are_reverted_before_next_call() -> None:
     assert (calls[2].response, it.error) == (b"3", None)
 
 
-def test_cancel_after_response_reverts_the_request() -> None:
+def test_cancelling_answered_call_sends_undo_request() -> None:
     it = subject()
     call, other = it.call(b"a", undo=undoing), it.call(b"b", undo=undoing)
     it.send()
@@ -358,7 +360,7 @@ def failing(_: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("undo", [lambda _: None, failing, None])
-def test_cancelled_call_may_need_no_cleanup_request(undo: Undo | None) -> None:
+def test_cancelling_irreversible_call_sends_nothing(undo: Undo | None) -> None:
     """The `undo` function may be missing, return None or raise."""
     it = subject()
     answered, under_way = it.call(b"a", undo=undo), it.call(b"b", undo=undo)
@@ -370,7 +372,8 @@ def test_cancelled_call_may_need_no_cleanup_request(undo: Undo | None) -> None:
     assert (it.sends(), it.error) == ([], None)
 
 
-def test_cancelling_failed_call_sends_no_request() -> None:
+def test_rejected_call_needs_no_cleanup_request() -> None:
+    """Cancelling a call that flow control has already rejected must not send an undo request."""
     it = subject()
     it.wire.level = 1
     call = it.call(b"a", undo=undoing)
@@ -380,7 +383,7 @@ def test_cancelling_failed_call_sends_no_request() -> None:
     assert it.sends() == []
 
 
-def test_cancel_after_disconnect_sends_no_request() -> None:
+def test_call_is_not_undone_after_disconnect() -> None:
     """Cancelling an answered call normally queues a request that reverses its effect."""
     it = subject()
     call = it.call(b"a", undo=undoing)

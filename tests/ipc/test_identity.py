@@ -114,7 +114,7 @@ def test_unprivileged_user_trusts_own_server(host: Host, tmp_path: Path) -> None
         assert (done.returncode, done.stderr) == (0, "")
 
 
-def test_status_command_prints_untrusted_uid(impostor: Host) -> None:
+def test_error_shows_uid_of_untrusted_server(impostor: Host) -> None:
     done = impostor.run([*COMMAND, "status"], env=ENVIRONMENT)
     assert done.returncode == 1
     assert "uid 65534 (nobody)" in done.stderr
@@ -253,9 +253,10 @@ def test_server_with_unmapped_uid_is_rejected(caller: int) -> None:
     assert allowed == "believed"
 
 
-def test_setuid_client_rejects_server_of_real_uid(
+def test_setuid_root_client_rejects_non_root_server(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    """The server is not trusted even though it runs as the client's real uid."""
     monkeypatch.setattr(os, "getuid", lambda: 1000)
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     with pytest.raises(Security):

@@ -17,13 +17,13 @@ from votequorum_ipc.testing import simulated_cluster
 REFUSED = ConnectionRefusedError(errno.ECONNREFUSED, "refused")
 
 
-def test_connect_error_does_not_mention_corosync():
+def test_non_corosync_error_does_not_blame_corosync():
     error = diagnosis.unreachable(f"absent-{os.getpid()}", None, "it", REFUSED)
     assert "nothing is listening on it" in str(error)
     assert "corosync" not in str(error)
 
 
-async def test_pacemaker_error_does_not_mention_corosync():
+async def test_missing_pacemaker_is_not_blamed_on_corosync():
     async with simulated_cluster(1) as cluster:
         with pytest.raises(Library, match="nothing is listening") as caught:
             async with connect("cib_ro", address=cluster.address(1)):
@@ -45,7 +45,7 @@ def test_misspelled_service_gets_suggestion():
 
 
 @pytest.mark.parametrize("number", [errno.EACCES, errno.EAGAIN, errno.EMFILE])
-def test_handshake_error_does_not_mention_corosync(number):
+def test_pacemaker_error_does_not_blame_corosync(number):
     assert "corosync" not in str(diagnosis.refusal("cib_ro", "it", number))
 
 

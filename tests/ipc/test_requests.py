@@ -201,7 +201,7 @@ async def test_cancelled_send_does_not_hang_corosync(
 
 
 @pytest.mark.parametrize("cancel_first", [False, True])
-async def test_cleanup_after_cancel_precedes_next_request(
+async def test_cancelled_request_is_undone_on_server(
     served: tuple[RecordingService, Connection], cancel_first: bool
 ) -> None:
     """The undo request is sent before any later request."""

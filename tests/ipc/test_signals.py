@@ -204,7 +204,7 @@ def test_signal_handler_can_finalize_at_any_point(daemon, client, call):
     assert place > 30
 
 
-def test_no_callback_once_signal_handler_finalizes(shm_daemon):
+def test_finalize_in_signal_handler_prevents_callbacks(shm_daemon):
     """If a handler finalizes the handle while `dispatch` is taking an event, `dispatch` just returns."""
 
     def handler():

@@ -60,7 +60,7 @@ async def test_client_handles_failed_syscalls_cleanly(transport: TransportName) 
     assert any(outcome.injected for outcome in outcomes)
 
 
-async def test_client_of_corosync_handles_syscall_errors(shm_daemon: Daemon) -> None:
+async def test_client_handles_failed_syscalls_on_real_daemon(shm_daemon: Daemon) -> None:
     async with subject(command=shm_daemon.host.command([])) as one:
         outcomes = await run_sample(one, ["calls", "status", "watch"], SAMPLE)
     assert any(outcome.injected for outcome in outcomes)
@@ -105,7 +105,7 @@ async def test_recv_or_epoll_failure_does_not_hang(transport: TransportName) -> 
     assert any(outcome.injected for outcome in outcomes)
 
 
-def test_harness_detects_leaks_and_wrong_errors() -> None:
+def test_leak_or_wrong_exception_counts_as_failure() -> None:
     case = Case("calls", "openat", "EMFILE", 1)
     good = Outcome(failures=("CsError",), text="", descriptors=0, mappings=0, injected=True)
     assert verdict(case, good) is None

@@ -25,7 +25,7 @@ from votequorum_ipc.types import TransportName
 
 
 @pytest.mark.parametrize("transport", TRANSPORTS)
-async def test_waiting_task_takes_over_reading_connection(
+async def test_concurrent_calls_on_one_connection_finish(
     transport: TransportName,
 ) -> None:
     """The task that was woken to take over the I/O gets its response before it runs."""
@@ -119,7 +119,7 @@ async def test_cancel_wins_over_connection_close() -> None:
 
 
 @pytest.mark.parametrize("closed_before", [False, True])
-async def test_passed_socket_is_closed_if_connect_fails(closed_before: bool) -> None:
+async def test_failed_connect_closes_callers_socket(closed_before: bool) -> None:
     given, other = socket.socketpair()
     with other, trio.CancelScope() as scope:
         if closed_before:
@@ -148,7 +148,7 @@ async def test_cancelled_call_does_not_block_events(transport: TransportName, wa
             server.do(server.service.notify_all)
 
 
-def test_other_thread_cannot_take_queued_event() -> None:
+def test_reading_events_from_wrong_thread_raises() -> None:
     errors: list[BadHandle] = []
 
     async def main() -> None:
@@ -173,7 +173,7 @@ def test_other_thread_cannot_take_queued_event() -> None:
     assert ["belongs to another thread" in str(error) for error in errors] == [True] * 3
 
 
-def test_ctrl_c_raises_plain_keyboard_interrupt() -> None:
+def test_ctrl_c_is_not_wrapped_in_exception_group() -> None:
     """`KeyboardInterrupt` is raised directly, not inside an exception group."""
 
     async def press_when_all_wait() -> None:

@@ -26,7 +26,7 @@ def status_of(cluster: SimulatedClusterProxy, node: int = 1) -> ClusterStatus:
 
 
 @pytest.mark.parametrize("config", CONFIGURATIONS.values(), ids=CONFIGURATIONS)
-def test_display_shows_if_node_failure_loses_quorum(config: ClusterConfig) -> None:
+def test_quorum_after_node_failure_is_predicted(config: ClusterConfig) -> None:
     with simulated_cluster_in_thread(config=config) as cluster:
         status = status_of(cluster)
         for lost in config.nodeids:
@@ -45,7 +45,7 @@ def test_node_loss_impact_is_unknown_without_data() -> None:
     assert outlook(None, 2, {}) == "If node 2 fails, the outcome is unknown"
 
 
-def test_inquorate_node_shows_no_quorum_to_lose() -> None:
+def test_prediction_says_quorum_is_already_lost() -> None:
     with simulated_cluster_in_thread(3) as cluster:
         cluster.kill(2, 3)
         status = status_of(cluster)

@@ -99,7 +99,8 @@ def test_cause_of_quorum_change_is_described(told: QuorumView, cause: str) -> No
     assert cause_of(position, told, NAMES) == cause
 
 
-def test_quorum_change_names_who_left_or_joined() -> None:
+def test_quorum_change_shows_which_nodes_left() -> None:
+    """The cause of a quorum change lists the nodes that left or joined."""
     told = view(LEFT, QuorumChanged(False), JOINED, QuorumChanged(True))
     assert [cause_of(at, told, NAMES) for at in (1, 3)] == ["beta, gamma left", "beta, gamma joined"]
 
@@ -117,7 +118,8 @@ def test_quorum_change_names_who_left_or_joined() -> None:
         (ExpectedVotesChanged(3), Severity.NOTE),
     ],
 )
-def test_cluster_changes_have_expected_severity(change: Change, gravity: Severity) -> None:
+def test_cluster_changes_are_rated_good_or_bad(change: Change, gravity: Severity) -> None:
+    """A lost connection is rated as unknown, and a change of expected votes is only a note."""
     assert change_notice(change, NAMES).severity is gravity
 
 
@@ -133,7 +135,7 @@ def test_oldest_lines_are_dropped_at_limit() -> None:
     assert [line.text for line in timeline.lines] == [f"expected votes: {number}" for number in range(15, 25)]
 
 
-def test_oldest_quorum_states_are_dropped_at_limit() -> None:
+def test_full_timeline_drops_oldest_states() -> None:
     timeline = Timeline(limit=10)
     for number in range(50):
         timeline.record_view(view(members=(1, 2, 3) if number % 2 else (1,)), NOON + number)
@@ -277,7 +279,7 @@ def test_saved_svg_has_all_lines(tmp_path: Path) -> None:
     assert sum("quorum lost" in row for row in rows_of(svg.read_text())) == 30
 
 
-def test_link_changes_to_same_node_share_one_line(tmp_path: Path) -> None:
+def test_link_events_are_grouped_by_node(tmp_path: Path) -> None:
     """Links to one node share a line on the screen, but are saved as separate changes."""
 
     def links(*down: tuple[int, int]) -> list[Link]:

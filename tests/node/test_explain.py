@@ -53,7 +53,7 @@ async def test_explanation_has_votes_and_missing_nodes() -> None:
         assert numbers_and_names(await why(cluster)) == {"1", "5", "3", "node2", "node3", "node4", "node5"}
 
 
-async def test_reason_explains_wait_for_all_option() -> None:
+async def test_explanation_blames_wait_for_all() -> None:
     """The votes would suffice, and the suggested cmap command restores quorum."""
     async with simulated_cluster(nodes=3, wait_for_all=True) as cluster:
         cluster.kill(1, 2, 3)
@@ -134,7 +134,7 @@ async def test_each_misconfiguration_gets_its_warning() -> None:
         assert {warning: numbers_and_names(text) for warning, text in found.items() if text} == {name: told}
 
 
-async def test_stale_expected_votes_cause_no_warning() -> None:
+async def test_no_config_warning_for_stale_expected_votes() -> None:
     """votequorum doesn't broadcast increases in expected votes, so stale values are normal."""
     options = {"last_man_standing": True, "last_man_standing_window": 1000}
     async with simulated_cluster(nodes=3, **options) as cluster:

@@ -108,7 +108,7 @@ async def test_watcher_reports_no_changes_at_startup(
     assert (status.info.node_expected_votes, changes) == (6, [])
 
 
-async def test_members_are_tracked_without_quorum_service(
+async def test_votequorum_alone_can_track_membership(
     cluster3: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Without the quorum service, both lists are derived from the previous members."""
@@ -154,7 +154,7 @@ async def test_quorum_is_reported_if_cmap_fails(daemon: Daemon, monkeypatch: pyt
     assert (status.quorate, status.members[0].name) == (True, "")
 
 
-async def test_reload_makes_failure_tolerance_unknown(
+async def test_reloaded_tie_breaker_list_is_not_trusted(
     start_daemon: StartDaemon,
 ) -> None:
     """votequorum keeps the list that it read at startup, while cmap shows the reloaded one."""
@@ -323,7 +323,7 @@ async def test_inconsistent_cluster_status_raises_try_again(
 
 
 @pytest.mark.usefixtures("no_pauses")
-async def test_quorate_with_too_few_votes_raises_try_again(
+async def test_inconsistent_status_raises_try_again(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """This happens after a device withdraws its vote, until corosync updates the quorum state."""
@@ -363,7 +363,7 @@ async def test_query_raises_library_error_if_daemon_dies(
     assert isinstance(caught.value, Library)
 
 
-async def test_cluster_status_sees_partition_during_query(
+async def test_status_is_current_if_cluster_splits_mid_query(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async with simulated_cluster(3) as cluster:

@@ -30,18 +30,20 @@ def test_cancellation_does_not_reset_deadline(liveness):
     assert liveness.on_query(2) == 2.5
 
 
-def test_hung_daemon_delays_cancellation_only_once(liveness):
+def test_cancel_grace_period_is_granted_once(liveness):
+    """A hung daemon delays only the first of several cancellations."""
     delays = [liveness.on_cancel(now, is_silent=now > 1) for now in (1, 1.1, 2.4)]
     assert delays == pytest.approx([GRACE_PERIOD, 0, 0])
 
 
-def test_watcher_delays_cancel_if_query_is_overdue(liveness):
+def test_overdue_query_delays_cancellation(liveness):
     """Otherwise, a caller with a timeout of 0 would never get the UNKNOWN view."""
     liveness.on_query(1)
     assert liveness.on_cancel(2.5, is_silent=True) > 0
 
 
-def test_cancel_is_immediate_after_query_timeout(liveness):
+def test_known_daemon_hang_does_not_delay_cancellation(liveness):
+    """There is no grace period once a query has timed out."""
     liveness.on_query(1)
     liveness.on_timeout(2.5)
     assert liveness.on_cancel(2.6, is_silent=True) == 0
@@ -67,7 +69,7 @@ def test_watcher_retries_hung_handshake():
     assert delays == pytest.approx([GRACE_PERIOD, 0, 0.2])
 
 
-def test_undecided_quorum_is_reported_after_delay(liveness):
+def test_wait_for_quorum_decision_times_out(liveness):
     reported = []
     for now in (1, 1.9, 2, 3):
         liveness.on_query(now)
@@ -85,7 +87,7 @@ def test_busy_daemon_times_out(liveness):
     assert [liveness.on_busy(now, 0.1) for now in (1, 2.4, 2.5)] == [False, False, True]
 
 
-def test_retry_timeout_excludes_wait_for_quorum(liveness):
+def test_busy_daemon_timeout_starts_at_first_retry(liveness):
     """The time spent waiting for a decision doesn't count against the first inconsistent response."""
     liveness.on_pending(1)
     assert not liveness.on_busy(30, 0.1)

@@ -49,7 +49,7 @@ async def test_node_loss_reduces_failure_tolerance() -> None:
     assert (before.margin.nodes, after.margin.nodes) == (1, 0)
 
 
-async def test_invalid_tie_breaker_does_not_hide_quorum() -> None:
+async def test_margin_is_none_if_tie_breaker_is_invalid() -> None:
     """Only the margin is missing from the status."""
     async with simulated_cluster(nodes=4, auto_tie_breaker=TieBreaker.LOWEST) as cluster:
         async with await Cmap.initialize(address=sibling(cluster.address(), "cmap")) as cmap:

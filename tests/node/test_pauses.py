@@ -48,11 +48,11 @@ def detector_after(*misses):
         ([miss(age=0, delay=2.5), miss(age=3, delay=60)], True),
     ],
 )
-def test_short_or_old_pauses_are_ignored(misses, suspect):
+def test_only_long_recent_pause_makes_quorum_suspect(misses, suspect):
     assert detector_after(*misses).is_suspect(0) == suspect
 
 
-def test_same_pause_is_not_counted_twice():
+def test_daemon_pause_expires_if_clock_is_set_back():
     """A timestamp in the future, after the clock was set back, must not keep the ring suspect."""
     detector = detector_after(miss(age=-3600, delay=60))
     assert detector.is_suspect(6.9)
@@ -66,7 +66,8 @@ def test_pause_is_detected_despite_clock_jump():
     assert detector.is_suspect(1)
 
 
-def test_new_token_confirms_membership_after_pause():
+def test_totem_token_proves_node_is_still_a_member():
+    """After corosync was paused, its membership is trusted again once a new token arrives."""
     detector = detector_after(miss(age=1, delay=60))
     detector.on_ring(RING, 10, 0)
     detector.on_ring(RING, 11, 0.5)
@@ -74,7 +75,7 @@ def test_new_token_confirms_membership_after_pause():
     assert not detector.is_suspect(0.6)
 
 
-def test_token_queued_during_pause_is_not_trusted():
+def test_stale_totem_tokens_do_not_prove_membership():
     """Tokens that were queued during the pause don't prove that the ring still exists."""
     detector = detector_after(miss(age=0, delay=60))
     for now, token_count in [(0, 10), (0.01, 12), (0.1, 14), (5, 14)]:
@@ -82,7 +83,7 @@ def test_token_queued_during_pause_is_not_trusted():
     assert detector.is_suspect(60)
 
 
-def test_new_membership_is_trusted_after_pause():
+def test_pause_is_forgotten_once_ring_id_changes():
     detector = detector_after(miss(age=0, delay=60))
     detector.on_ring(RING, None, 0)
     detector.on_ring(RingId(1, 8), None, 0)
@@ -116,7 +117,8 @@ async def test_quorum_is_unknown_right_after_pause(autojump_clock, cluster):
 
 
 @pytest.mark.parametrize("patience", [1.5, 60, None])
-async def test_new_watcher_is_not_quorate_after_pause(autojump_clock, cluster, patience):
+async def test_watcher_ignores_stale_quorum_after_pause(autojump_clock, cluster, patience):
+    """The watcher starts after the pause, during which the node was isolated."""
     pause(cluster, 20, isolate=True)
     async with watch_quorum(cluster.address(1), patience=patience) as watcher, trio.open_nursery() as nursery:
         nursery.start_soon(cluster.keep_time)
@@ -124,7 +126,9 @@ async def test_new_watcher_is_not_quorate_after_pause(autojump_clock, cluster, p
         nursery.cancel_scope.cancel()
 
 
-async def test_query_during_pause_detects_partition(autojump_clock, cluster):
+async def test_watcher_sees_quorum_lost_during_pause(autojump_clock, cluster):
+    """A query sent while corosync is paused does not return the quorum from before the pause."""
+
     async def resume_later():
         await trio.sleep(20)
         cluster.advance(20)
@@ -149,7 +153,7 @@ async def test_watch_quorum_reports_daemon_pause_promptly(autojump_clock, cluste
             assert isinstance((await anext(watcher)).error, BeingDecided)
 
 
-async def test_status_is_inquorate_after_pause(autojump_clock, cluster):
+async def test_node_isolated_while_paused_is_inquorate(autojump_clock, cluster):
     """`cluster_status` reports no quorum if the node was isolated while it was paused."""
     pause(cluster, 20, isolate=True)
     async with trio.open_nursery() as nursery:
@@ -158,7 +162,7 @@ async def test_status_is_inquorate_after_pause(autojump_clock, cluster):
         nursery.cancel_scope.cancel()
 
 
-async def test_tools_withhold_quorum_after_daemon_pause(autojump_clock, cluster):
+async def test_quorum_is_unknown_after_daemon_pause(autojump_clock, cluster):
     """`status` and `health` use `read_once`, and the exporter uses an `Observer`."""
     pause(cluster, 20, isolate=True)
     assert (await read_once(cluster.address(1), decided_within=1)).reported.being_decided
@@ -166,7 +170,7 @@ async def test_tools_withhold_quorum_after_daemon_pause(autojump_clock, cluster)
         assert (await observer.read()).status is None
 
 
-async def test_service_is_not_allowed_to_run_after_pause(autojump_clock, cluster):
+async def test_paused_and_isolated_node_gets_no_run_permit(autojump_clock, cluster):
     pause(cluster, 20, isolate=True)
     async with contextlib.aclosing(QuorumPermit(cluster.address(1))) as permit:
         assert (await permit.next_permission()).deadline is None
@@ -181,7 +185,7 @@ async def test_connected_node_stays_quorate_after_pause(autojump_clock, cluster,
     assert (await cluster_status(cluster.address(1))).quorate
 
 
-async def test_old_token_age_does_not_hide_quorum(autojump_clock, cluster):
+async def test_quorum_is_reported_despite_stale_token_stats(autojump_clock, cluster):
     """corosync computes the age when it resumes, and keeps reporting that value for 1.5 s."""
     pause(cluster, 20, isolate=False)
     cluster.set_statistic(1, "stats.srp.time_since_token_last_received", 20_000)
@@ -211,7 +215,7 @@ async def read_misses(address=None):
 
 
 @pytest.mark.parametrize(("seconds", "count"), [(2.5, 0), (3, 2)])
-async def test_simulator_records_only_long_pauses(autojump_clock, cluster, seconds, count):
+async def test_simulator_stats_count_only_long_pauses(autojump_clock, cluster, seconds, count):
     """The token timeout of three nodes is 3.65 s, and corosync's threshold is 80% of that."""
     pause(cluster, seconds, isolate=False)
     assert len(await read_misses(cluster.address(1))) == count
@@ -234,7 +238,7 @@ async def test_simulated_pause_stats_match_corosync(start_daemon):
         assert values["stats.schedmiss.0.timestamp"] >= int(resumed_at * 1000)
 
 
-async def test_no_client_is_quorate_after_real_pause(start_cluster):
+async def test_resumed_node_does_not_report_stale_quorum(start_cluster):
     """The node is paused before it is isolated, so a token is usually waiting when it resumes."""
     cluster = start_cluster(Config(nodes=(Node(1), Node(2), Node(3))))
 

@@ -77,7 +77,7 @@ async def test_address_of_wrong_service_is_rejected() -> None:
     await services.aclose()
 
 
-async def test_connections_share_one_reconnect_backoff(
+async def test_refused_connections_are_retried_slowly(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     """corosync logs every refused connection, so frequent retries would flood its log."""

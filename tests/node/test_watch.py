@@ -327,9 +327,10 @@ async def test_state_is_unknown_without_quorum_provider(
             await Votequorum.initialize()
 
 
-async def test_new_node_name_is_seen_without_cmap_query(
+async def test_watcher_notices_renamed_node(
     start_daemon: StartDaemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """The watcher learns the new name without sending another cmap request."""
     daemon = start_daemon(Config())
     with daemon.namespace():
         async with watch_quorum(patience=DEADLINE) as watcher:
@@ -399,7 +400,7 @@ async def test_status_is_consistent_if_device_vote_flips(
     assert seen == {True, False}
 
 
-async def test_qdevice_vote_decides_two_node_partition(
+async def test_only_partition_with_qdevice_vote_is_quorate(
     start_cluster: StartCluster,
 ) -> None:
     pair = start_cluster(Config(nodes=(Node(1), Node(2)), device=Device(model="votequorum-ipc", votes=1)))
@@ -504,9 +505,7 @@ async def test_watcher_uses_few_connections_and_requests(
 # --- with the simulator ---
 
 
-async def test_watcher_limits_requests_on_membership_change(
-    autojump_clock, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_membership_change_needs_few_requests(autojump_clock, monkeypatch: pytest.MonkeyPatch) -> None:
     """A membership change costs one request per member, plus six."""
     prepared, requests = Connection._new_call, 0
 
@@ -527,9 +526,7 @@ async def test_watcher_limits_requests_on_membership_change(
     assert (len(view.members), requests) == (16, 16 + 6)
 
 
-async def test_setexpected_costs_one_request_per_node(
-    autojump_clock, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_watcher_sends_one_request_per_node(autojump_clock, monkeypatch: pytest.MonkeyPatch) -> None:
     """The watcher sends one request for each of the 16 nodes, and six more."""
     prepared, requests = Connection._new_call, 0
 
@@ -678,7 +675,8 @@ async def test_watcher_reports_change_of_only_the_ring_id() -> None:
         assert last.info == first.info
 
 
-async def test_one_view_includes_all_queued_changes() -> None:
+async def test_slow_reader_misses_no_membership_change() -> None:
+    """A single view holds all the changes that were queued."""
     async with (
         simulated_cluster(3) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
@@ -770,7 +768,7 @@ async def test_failed_query_is_retried(monkeypatch: pytest.MonkeyPatch, error: C
         assert (view.state, view.changes) == (QUORATE, (Connected(),))
 
 
-async def test_new_error_is_reported_while_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_watcher_reports_why_reconnect_failed(monkeypatch: pytest.MonkeyPatch) -> None:
     async def refuse(*_: object) -> NoReturn:
         raise Access("refused")
 
@@ -818,7 +816,7 @@ async def test_losing_one_connection_causes_reconnect(handle: str) -> None:
         assert view.since > first.since
 
 
-async def test_quorum_changes_survive_a_cancelled_query() -> None:
+async def test_cancelled_watcher_loses_no_quorum_event() -> None:
     async with (
         simulated_cluster(3) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,

@@ -122,7 +122,7 @@ async def test_watcher_connects_once_corosync_resumes(autojump_clock, cluster, t
 
 
 @pytest.mark.parametrize("interval", [0.3, 5])
-async def test_healthy_daemon_yields_no_new_view(autojump_clock, watcher, interval):
+async def test_watcher_yields_nothing_if_nothing_changes(autojump_clock, watcher, interval):
     assert await Poller(watcher, 0, interval).next_view(within=10) is None
 
 
@@ -160,7 +160,7 @@ async def test_stale_view_reports_quorum_as_unknown(autojump_clock, cluster, wat
     assert any(isinstance(change, MembershipChanged) for change in view.changes)
 
 
-async def test_hang_is_detected_despite_cancellations(autojump_clock, cluster, watcher):
+async def test_short_polls_detect_frozen_daemon(autojump_clock, cluster, watcher):
     """Each call to `current` is cancelled before the watcher's own timeout expires."""
     cluster.pause(1)
     views = []
@@ -171,7 +171,7 @@ async def test_hang_is_detected_despite_cancellations(autojump_clock, cluster, w
 
 
 @pytest.mark.parametrize("timeout", [0, 0.2, math.inf])
-async def test_hang_seen_by_another_task_is_reported(autojump_clock, cluster, watcher, timeout):
+async def test_daemon_hang_is_reported_if_watcher_is_shared(autojump_clock, cluster, watcher, timeout):
     """The iterator must not need a query of its own, which would have to time out as well."""
 
     async def keep_querying():
@@ -215,7 +215,7 @@ async def test_hang_while_connecting_is_detected(autojump_clock, cluster, monkey
         assert poller.longest_call < 0.25
 
 
-async def test_hang_in_setup_is_reported_with_zero_timeout(autojump_clock, cluster, monkeypatch):
+async def test_polling_detects_hang_during_watcher_setup(autojump_clock, cluster, monkeypatch):
     """Every attempt makes some progress, so the grace period grows until it equals the timeout."""
     monkeypatch.setattr(Cmap, "track_add", hang)
     async with watch_quorum(cluster.address(1)) as watcher:
@@ -260,7 +260,7 @@ async def test_close_during_connect_leaks_nothing(shm_daemon):
 
 
 @all_backends()
-async def test_every_backend_can_poll_with_zero_timeout(threaded_cluster):
+async def test_zero_timeout_polling_detects_quorum_loss(threaded_cluster):
     async with watch_quorum(threaded_cluster.address(1), patience=DEADLINE) as watcher:
         poller = Poller(watcher, 0, interval=0.01)
         assert (await poller.next_view(within=DEADLINE)).quorate
@@ -288,7 +288,7 @@ def test_status_timeout_error_names_corosync(threaded_cluster):
     assert "handle" not in str(caught.value)
 
 
-def test_watcher_reports_change_once_with_wait_for(threaded_cluster):
+def test_asyncio_wait_for_does_not_duplicate_changes(threaded_cluster):
     """On Python 3.11, `wait_for` runs the call in a temporary task."""
 
     async def main():
@@ -321,7 +321,7 @@ def test_watch_quorum_requires_async_with():
         pass
 
 
-async def test_view_has_quorate_and_reason_attributes(autojump_clock, cluster, watcher):
+async def test_watcher_explains_why_quorum_is_missing(autojump_clock, cluster, watcher):
     view = await watcher.current()
     assert (view.quorate, view.reason) == (True, None)
     cluster.partition({1}, {2, 3})

@@ -148,7 +148,7 @@ async def test_iterator_gets_each_change_once(cluster):
 
 
 @with_tasks
-async def test_watcher_yields_first_view_even_if_queried(cluster):
+async def test_watcher_iteration_starts_with_current_state(cluster):
     """The iterator still yields an initial view after another task has called `current`."""
     async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
         async with task_group() as group:
@@ -158,7 +158,7 @@ async def test_watcher_yields_first_view_even_if_queried(cluster):
 
 
 @with_tasks
-async def test_iterator_sees_change_found_by_another_task(with_device, no_polling):
+async def test_change_wakes_task_waiting_on_shared_watcher(with_device, no_polling):
     """A device change that `current` finds wakes a waiting iterator, even without polling."""
     views = []
 

@@ -64,7 +64,7 @@ async def test_child_can_daemonize_after_command_exits(run, tmp_path, monkeypatc
 
 
 @pytest.mark.parametrize("job", ["sleep 60", "timeout 60 sleep 60"], ids=["same group", "own group"])
-async def test_background_job_ends_when_command_exits(run, tmp_path, job):
+async def test_background_job_is_killed_if_command_exits(run, tmp_path, job):
     assert await run(f"{job} & echo $! > pid") == "exit status 0"
     assert not alive(await read_pid(tmp_path))
 
@@ -123,7 +123,7 @@ async def test_child_does_not_inherit_ignored_signals(run):
         signal.signal(signal.SIGALRM, previous)
 
 
-async def test_command_can_be_cancelled_without_prctl(run, tmp_path, monkeypatch):
+async def test_cancel_kills_command_even_if_prctl_is_denied(run, tmp_path, monkeypatch):
     def denied(*_):
         raise PermissionError(errno.EPERM, os.strerror(errno.EPERM))
 

@@ -212,9 +212,11 @@ async def test_unkillable_command_not_restarted(
     assert (tmp_path / "runs").read_text().startswith("started\nstarted\n")
 
 
-async def test_transient_wait_error_is_retried(
+async def test_command_succeeds_if_waiting_fails_once(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    """`wait_readable` raises ENOSPC once while we wait for the command to exit."""
+
     def full(_: object) -> None:
         monkeypatch.undo()
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
@@ -286,7 +288,7 @@ async def test_device_votes_only_if_enough_commands_pass(
 
 
 @pytest.mark.parametrize("require", [0, 3])
-def test_invalid_required_count_is_rejected(require: int) -> None:
+def test_number_of_required_commands_is_validated(require: int) -> None:
     with pytest.raises(ValueError, match="require must be between 1 and"):
         Commands([Command("true", timeout=1)] * 2, require)
 

@@ -240,7 +240,7 @@ async def test_corrupt_lease_file_raises_os_error(tmp_path: Path, text: str) -> 
         await Lease(tmp_path)(view(1))
 
 
-async def test_reading_lease_raises_on_dangling_symlink(tmp_path: Path) -> None:
+async def test_lease_raises_if_its_file_is_a_broken_symlink(tmp_path: Path) -> None:
     """A record that is listed but cannot be opened must not be retried forever."""
     (tmp_path / "lease.7").symlink_to(tmp_path / "gone")
     with trio.fail_after(DEADLINE), pytest.raises(FileNotFoundError):

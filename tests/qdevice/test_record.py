@@ -68,7 +68,7 @@ def test_duplicate_device_name_raises_busy(tmp_path: Path) -> None:
             pass
 
 
-def test_device_can_start_while_vote_file_is_read(tmp_path: Path) -> None:
+def test_reading_saved_vote_does_not_block_startup(tmp_path: Path) -> None:
     """We try to start a device at every step of `read_record`."""
     refusals: list[Busy] = []
     starts = 0
@@ -149,7 +149,7 @@ def test_saved_vote_with_huge_number_is_ignored(tmp_path: Path, field: str, valu
         assert read_record(tmp_path, "device", None) is None
 
 
-def test_runtime_directory_lookup(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_runtime_directory_depends_on_environment(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("RUNTIME_DIRECTORY", "XDG_RUNTIME_DIR"):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setattr(os, "geteuid", lambda: 0)
@@ -162,7 +162,7 @@ def test_runtime_directory_lookup(monkeypatch: pytest.MonkeyPatch) -> None:
     assert runtime_directory() == Path("/run/a")
 
 
-def test_vote_file_works_if_fcntl_lacks_f_ofd(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_vote_is_saved_without_fcntl_ofd_constants(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("F_OFD_GETLK", "F_OFD_SETLK"):
         monkeypatch.delattr(f"fcntl.{name}", raising=False)
     with open_recorder(tmp_path, "device", None) as record_ballot:

@@ -415,7 +415,8 @@ async def test_cancelled_run_always_unregisters_device(autojump_clock, pair: Sim
     assert checkpoints > 5
 
 
-async def test_leave_registered_option_keeps_vote(autojump_clock, pair: SimulatedCluster) -> None:
+async def test_device_can_stay_registered_after_exit(autojump_clock, pair: SimulatedCluster) -> None:
+    """With `leave_registered`, cancelling `run_qdevice` keeps the device and its vote."""
     async with trio.open_nursery() as nursery:
         running = DeviceRunner(nursery)
         await running.start(pair, yes, leave_registered=True, master_wins=True)
@@ -575,7 +576,7 @@ async def test_registration_is_retried_if_daemon_is_busy(
         assert await flags(pair) & (REGISTERED | MASTER_WINS) == REGISTERED | MASTER_WINS
 
 
-async def test_rename_times_out_if_corosync_ignores_it(
+async def test_renaming_device_times_out_if_unconfirmed(
     autojump_clock, short_timeout_pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def unheard(*_: Any) -> None:

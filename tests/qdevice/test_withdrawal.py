@@ -106,7 +106,7 @@ def reload(cluster: Cluster, config: Config) -> None:
     cluster[1].run(["corosync-cfgtool", "-R"], check=True)
 
 
-async def test_exit_reports_vote_left_in_hung_corosync(
+async def test_failure_to_withdraw_vote_is_reported(
     start_cluster: StartCluster,
 ) -> None:
     """The device cannot withdraw its vote, so `left_behind` says that corosync still counts it."""
@@ -228,7 +228,7 @@ async def test_dead_daemon_causes_no_cleanup_errors(
     assert (device.left_behind, caplog.messages) == ((), [])
 
 
-async def test_reregistering_clears_cleanup_errors(
+async def test_reused_device_forgets_old_cleanup_errors(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     device = QuorumDevice("device", address=pair.address(1))
@@ -241,7 +241,7 @@ async def test_reregistering_clears_cleanup_errors(
         assert device.left_behind == ()
 
 
-async def test_failed_registration_reports_no_cleanup_error(autojump_clock, pair: SimulatedCluster) -> None:
+async def test_failed_registration_needs_no_cleanup(autojump_clock, pair: SimulatedCluster) -> None:
     async with await pair.connect(1) as other:
         await other.qdevice_register("other")
         device = QuorumDevice("device", address=pair.address(1))
@@ -278,9 +278,10 @@ async def test_device_is_unregistered_on_access_error(
     assert ["master_wins remains enabled" in sentence for sentence in device.left_behind] == [True] * refused
 
 
-async def test_failed_start_reports_vote_may_still_count(
+async def test_failed_device_start_reports_failed_cleanup(
     autojump_clock, devices_disallowed: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """If unregistering hangs after a failed start, the report says that the vote may still count."""
     monkeypatch.setattr(Votequorum, "qdevice_unregister", hanging)
     device = QuorumDevice("device", address=devices_disallowed.address(1))
     with pytest.raises(Access):
@@ -290,7 +291,7 @@ async def test_failed_start_reports_vote_may_still_count(
 
 
 @pytest.mark.parametrize(("name", "stays"), [("another", False), ("device", True)])
-async def test_access_error_can_leave_device_registered(
+async def test_rejected_device_does_not_always_unregister(
     autojump_clock, devices_disallowed: SimulatedCluster, name: str, stays: bool
 ) -> None:
     """A registration is kept if it has another name, or if `leave_registered` is set."""
@@ -312,7 +313,7 @@ async def device_with_leftovers(cluster: SimulatedCluster, monkeypatch: pytest.M
     return device
 
 
-async def test_unregister_error_survives_failed_reconnect(
+async def test_failed_restart_keeps_earlier_cleanup_errors(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     device = await device_with_leftovers(pair, monkeypatch)
@@ -323,9 +324,10 @@ async def test_unregister_error_survives_failed_reconnect(
     assert device.left_behind == before
 
 
-async def test_unregister_warning_clears_if_corosync_dies(
+async def test_corosync_crash_clears_cleanup_warnings(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """If corosync dies, a device that failed to unregister has left nothing behind."""
     device = await device_with_leftovers(pair, monkeypatch)
     pair.kill(1)
     with pytest.raises(Library):
@@ -333,7 +335,7 @@ async def test_unregister_warning_clears_if_corosync_dies(
     assert device.left_behind == ()
 
 
-async def test_old_errors_clear_if_device_is_unconfigured(
+async def test_removed_device_forgets_its_cleanup_errors(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Here another client has unregistered the device."""

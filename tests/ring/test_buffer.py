@@ -135,7 +135,8 @@ def test_out_of_range_pointer_raises(ends: tuple[Ring, Ring], stem: str, field: 
         writer.write(b"message")
 
 
-def test_uncommitted_chunk_raises(ends: tuple[Ring, Ring], stem: str) -> None:
+def test_reading_chunk_with_wrong_magic_raises(ends: tuple[Ring, Ring], stem: str) -> None:
+    """The magic number marks the chunk as allocated, but not yet committed."""
     writer, reader = ends
     assert writer.write(b"message")
     with Path(stem + "-data").open("r+b") as data:
@@ -283,7 +284,7 @@ def test_path_outside_shm_is_rejected(path: str) -> None:
         Ring.open(path, MESSAGE_SIZE)
 
 
-def test_data_path_in_other_directory_is_rejected(stem: str) -> None:
+def test_data_file_must_be_next_to_header_file(stem: str) -> None:
     """The file would belong to another connection. We would write requests to it, and later remove it."""
     ring = Ring.create(stem, MESSAGE_SIZE)
     with tempfile.TemporaryDirectory(prefix="qb-test-", dir="/dev/shm") as elsewhere:

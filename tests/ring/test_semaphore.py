@@ -70,7 +70,7 @@ def test_semaphore_tolerates_corrupt_fields(path: str, noise: int) -> None:
     assert done.stdout + done.stderr == "5 0 4\n"
 
 
-def test_post_and_wait_write_only_the_counter(memory: GuardedMemory, path: str) -> None:
+def test_semaphore_modifies_only_its_counter(memory: GuardedMemory, path: str) -> None:
     """glibc's functions also write the number of waiters. The futex operation doesn't touch that word."""
     noise = os.urandom(SIZE)
     memory.content[0:SIZE] = noise
@@ -97,7 +97,7 @@ def _sleeps_on_a_futex(pid: int) -> bool:
     return Path(f"/proc/{pid}/syscall").read_text().split()[0] == str(futex_number())
 
 
-def test_post_wakes_waiter_from_another_libc(memory: GuardedMemory, path: str) -> None:
+def test_waiter_using_a_different_libc_is_woken(memory: GuardedMemory, path: str) -> None:
     """A C library wouldn't wake a waiter that it can't see. For example, musl can't see glibc's waiters."""
     with subprocess.Popen([sys.executable, "-c", WAIT, path], stdout=subprocess.PIPE, text=True) as waiter:
         try:

@@ -37,7 +37,9 @@ async def test_fork_failure_is_retried(log_messages: list[str], monkeypatch: pyt
         await work.run()
 
 
-def test_subreaper_is_required(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_supervisor_raises_if_prctl_is_denied(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The supervisor must become a subreaper to track processes."""
+
     def denied(*_: int) -> None:
         raise PermissionError(errno.EPERM, os.strerror(errno.EPERM))
 
@@ -46,7 +48,7 @@ def test_subreaper_is_required(monkeypatch: pytest.MonkeyPatch) -> None:
         SupervisedCommand(Job(["true"], {}, 1))
 
 
-def test_procfs_of_other_namespace_is_rejected(
+def test_proc_from_wrong_pid_namespace_raises(
     log_messages: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """If /proc belongs to another pid namespace, it lists this process under a different pid."""

@@ -21,17 +21,17 @@ def rings_after(*events):
 
 
 @pytest.mark.parametrize("events", [(JOINED, INITIAL_RING), (INITIAL_RING, JOINED)], ids=["usual", "raced"])
-def test_cpg_lock_gets_initial_ring_id_only_once(events):
+def test_lock_handles_join_and_ring_id_in_any_order(events):
     """The ring may arrive before or after the join."""
     # corosync sends the initial ring early if another process's join is delivered before ours.
     assert rings_after(*events, JOINED) == [RING]
 
 
-def test_cpg_lock_gets_no_ring_id_before_joining():
+def test_lock_ignores_ring_id_until_it_joins_cpg():
     assert rings_after(INITIAL_RING) == []
 
 
-async def test_closing_lock_ignores_lost_cpg_message():
+async def test_lock_closes_cleanly_despite_cpg_error():
     """Closing a `Cpg` reports a dropped message, but the lock protocol repeats its messages anyway."""
     group = LockGroup("lock", None)
     close = mock.AsyncMock(side_effect=FailedOperation("dropped"))

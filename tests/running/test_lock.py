@@ -178,9 +178,11 @@ async def test_node_with_stale_quorum_gets_no_lock(virtual_time: trio.testing.Mo
         assert await permit.next_permission() == Permission(None, "this node does not have quorum")
 
 
-async def test_reload_rechecks_configuration(
+async def test_lock_is_lost_if_config_becomes_unsafe(
     shm_daemon: Daemon, instant_lock: None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """The permit checks the configuration again when corosync reloads it."""
+
     async def unsafe(*_: object) -> tuple[Terms, str]:
         return Terms(lease=DEADLINE, stop_within=0.1), "unsafe"
 
@@ -195,7 +197,7 @@ async def test_reload_rechecks_configuration(
         await permit.release(final=True)
 
 
-async def test_reload_needs_no_new_connections(
+async def test_lock_survives_reload_without_reconnecting(
     shm_daemon: Daemon, instant_lock: None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """This happens if /dev/shm is full. We trigger a reload, so that the permit rereads the configuration."""
@@ -265,7 +267,7 @@ JSON = st.recursive(
 
 @few
 @given(MESSAGES, st.dictionaries(st.sampled_from(["says", "id", "ring", "sent", "terms"]), JSON))
-def test_corrupt_lock_message_decodes_safely(message: Message, changed: dict[str, object]) -> None:
+def test_lock_decoder_tolerates_corrupt_fields(message: Message, changed: dict[str, object]) -> None:
     """A field with a random value may happen to be valid."""
     heard = decode(json.dumps(json.loads(encode(message)) | changed).encode())
     if heard is not None:

@@ -203,7 +203,7 @@ def test_traceback_is_due_before_kill(monkeypatch: pytest.MonkeyPatch) -> None:
     timers[signal.SIGKILL].set.assert_called_once_with(105)
 
 
-def test_watchdog_dumps_traceback(
+def test_task_that_ignores_cancellation_is_killed(
     cluster: SimulatedClusterProxy,
 ) -> None:
     """Work that ignores cancellation is killed, after a traceback has been printed."""
@@ -252,7 +252,7 @@ async def test_invalid_argument_is_rejected(options: dict[str, Any], complaint: 
         await run_while_quorate(sleep, 0, **options)
 
 
-async def test_coroutine_object_raises_type_error() -> None:
+async def test_passing_coroutine_instead_of_function_raises() -> None:
     with contextlib.closing(sleep(0)) as called, pytest.raises(TypeError, match="without calling it"):
         await run_while_quorate(called)  # type: ignore[arg-type]
 

@@ -50,7 +50,7 @@ def test_public_classes_unpickle(release):
     assert failures == {}
 
 
-def test_config_and_latency_can_be_unpickled(release):
+def test_config_pickled_by_old_release_loads(release):
     config, latency = load(release["examples"]["config"]), load(release["examples"]["latency"])
     assert config == ClusterConfig.of(2, two_node=True) == copy.deepcopy(config)
     assert latency == Latency(0.001, 0.002, seed=3)
@@ -63,7 +63,8 @@ def test_parsed_corosync_conf_can_be_unpickled(release):
     assert conf.before_upgrade == current.before_upgrade
 
 
-def test_unpickled_check_report_matches_new_check(release):
+def test_report_pickled_by_old_release_is_usable(release):
+    """The report must match the result of checking the same configuration again."""
     report = load(release["examples"]["report"])
     current = check(report.config)
     assert (report.exit_code, report.summary) == (current.exit_code, current.summary)

@@ -14,13 +14,13 @@ from votequorum_ipc.testing import DeviceConfig, Latency, configuration, simulat
 from votequorum_ipc.testing.cluster import QuorumOptions
 
 
-def test_quorum_options_match_cluster_config():
+def test_type_hints_list_every_quorum_option():
     """Editors and type checkers learn the keyword arguments from `QuorumOptions`."""
     options = {field.name for field in fields(ClusterConfig)} - {"nodes", "file_keys"}
     assert options == {*QuorumOptions.__annotations__}
 
 
-async def test_node_starts_while_qdevice_poll_is_overdue(mock_clock):
+async def test_late_qdevice_does_not_prevent_node_startup(mock_clock):
     """A node can start while another node's quorum device is late with its poll."""
     async with (
         simulated_cluster(nodes=2, device=DeviceConfig(votes=1)) as cluster,

@@ -94,7 +94,7 @@ def test_calls_made_before_tracing_are_shown(fake):
     assert (call.at, pairs([call])) == (2, [(5, 5)])
 
 
-def test_trace_started_mid_call_waits_for_response(fake):
+def test_tracing_can_start_during_a_call(fake):
     """If tracing starts during a call, earlier calls are not reported until that call is answered."""
     fake.call(1)
     fake.request(2)

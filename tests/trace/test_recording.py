@@ -75,12 +75,13 @@ def test_format_version_1_is_readable():
 
 
 @pytest.mark.parametrize("file_format", ["pcapng", "nsecpcap", "modpcap"])
-def test_editcap_conversion_keeps_records(tmp_path, file_format):
+def test_file_converted_by_editcap_is_readable(tmp_path, file_format):
     path = Path(shutil.copy(VERSION_1, tmp_path))
     assert summary(read(editcap(path, "-F", file_format))) == summary(read(path))
 
 
-def test_calls_stay_paired_after_filtering(tmp_path):
+def test_recording_is_readable_if_packets_are_removed(tmp_path):
+    """After editcap removes packets, no request is paired with the response to another call."""
     client = Client(TOOL, "votequorum")
     calls = [SeenCall(n, client, b"request %d" % n, b"response %d" % n) for n in (1, 2, 3)]
     # Packet 1 describes the program.
@@ -92,7 +93,7 @@ def test_calls_stay_paired_after_filtering(tmp_path):
     assert first.client.program == Program(17, "corosync-quorumtool")
 
 
-def test_programs_with_same_pid_stay_distinct(tmp_path):
+def test_recording_separates_programs_with_same_pid(tmp_path):
     programs = [TOOL, Program(17, "python3", "python3 a.py"), Program(17, "python3", "python3 b.py")] * 2
     path = recorded(tmp_path / "file", *(SeenEvent(1, Client(one, "cpg"), b"event") for one in programs))
     assert [each.client.program for each in read(path)] == programs
@@ -106,7 +107,7 @@ def large_messages():
 
 
 @pytest.mark.parametrize("length", [11, 12, 13, 107])
-def test_long_service_name_is_preserved(tmp_path, length):
+def test_long_ipc_service_name_is_not_truncated(tmp_path, length):
     events = [SeenEvent(1, Client(TOOL, "s" * length), bytes(size)) for size in (24, 300_000)]
     assert summary(read(editcap(recorded(tmp_path / "file", *events)))) == summary(events)
 

@@ -139,7 +139,7 @@ def make_huge(path: Path) -> None:
 
 
 @pytest.mark.parametrize("damage", [replace_by_link, replace_by_fifo, make_huge])
-def test_invalid_ring_files_are_reported(damage):
+def test_tracer_reports_invalid_ring_buffer_files(damage):
     with FakeConnection() as fake:
         damage(Path(fake.requests.paths[1]))
         with Tracer(os.getpid()) as tracer:
@@ -184,7 +184,7 @@ def without_noatime(monkeypatch):
 
 
 @pytest.mark.parametrize("restrict", [without_inotify, without_scheduler_functions, without_noatime])
-def test_optional_syscalls_may_be_missing(monkeypatch, restrict):
+def test_tracer_works_without_optional_syscalls(monkeypatch, restrict):
     restrict(monkeypatch)
     with Tracer(os.getpid()) as tracer:
         tracer.poll()
@@ -224,14 +224,14 @@ def test_non_corosync_responses_get_generic_name():
     assert [(each.name, each.error) for each in seen] == [("request", ""), ("request", ""), ("response", "")]
 
 
-def test_generic_server_is_not_labeled_corosync(monkeypatch, empty_directory):
+def test_warnings_do_not_assume_server_is_corosync(monkeypatch, empty_directory):
     monkeypatch.setattr("votequorum_ipc.trace.discovery._RING_CREATION_TIMEOUT", 0.1)
     with Tracer(os.getpid(), is_corosync=False) as tracer:
         seen = until(tracer, lambda seen: troubles(seen, "was refused"))
     assert not troubles(seen, "corosync")
 
 
-def test_connection_limit_is_enforced(monkeypatch):
+def test_number_of_traced_connections_is_limited(monkeypatch):
     monkeypatch.setattr("votequorum_ipc.trace.tracer.MAX_CONNECTIONS", 1)
     with FakeConnection(), FakeConnection(), Tracer(os.getpid()) as tracer:
         until(tracer, lambda seen: troubles(seen, "the limit of 1 connections has been reached"))

@@ -32,7 +32,7 @@ def test_single_exception_is_unwrapped(levels: float, raised: Exception, seen: E
     assert caught.value is seen
 
 
-def test_first_of_similar_exceptions_is_raised() -> None:
+def test_group_can_be_unwrapped_to_first_exception() -> None:
     with pytest.raises(KeyError) as caught, collapse_exception_group(alike=True):
         raise TWO
     assert caught.value is INNER

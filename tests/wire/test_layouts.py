@@ -185,7 +185,7 @@ def still_fits(layout: Layout, size: int) -> bool:
 @pytest.mark.parametrize("layout", [layout for layout in SHAPES if counts_of(layout)], ids=str)
 @given(data=st.data())
 @few
-def test_wrong_item_count_is_rejected(layout: Layout, data: st.DataObject) -> None:
+def test_decode_rejects_wrong_array_length(layout: Layout, data: st.DataObject) -> None:
     message = bytearray(layout.encode(**data.draw(fields_of(layout))))
     count = data.draw(st.sampled_from(counts_of(layout)))
     offset, integer = offset_and_format(layout, count)
@@ -246,7 +246,8 @@ def test_maximum_length_round_trip(layout: Layout, name: str) -> None:
 
 
 @every_counted_field
-def test_decode_rejects_one_item_too_many(layout: Layout, name: str) -> None:
+def test_decode_rejects_oversized_array(layout: Layout, name: str) -> None:
+    """The field has one item more than its maximum."""
     message = oversized_message(layout, name, 1)
     with pytest.raises(MessageError) as caught:
         layout.decode(message)
@@ -322,7 +323,7 @@ def test_oversized_name_length_raises(layout: Layout, name: str, length: int) ->
         (b"abcde", 0, ""),
     ],
 )
-def test_name_is_truncated_at_its_length_or_a_nul(
+def test_name_decoding_respects_length_field(
     layout: Layout, name: str, raw: bytes, length: int, text: str
 ) -> None:
     """A name ends at its length. Only a CPG group name may contain NUL."""
@@ -347,7 +348,7 @@ def test_random_header_does_not_crash_parser(data: bytes) -> None:
         assert isinstance(found, int) or found.field
 
 
-def test_nested_values_may_be_mappings() -> None:
+def test_encode_accepts_dicts_for_nested_structs() -> None:
     event = {"error": 1, "quorate": 1, "context": 2}
     nodes = votequorum.QUORUM_NOTIFICATION.encode(**event, node_list=[{"state": 2, "nodeid": 1}])
     assert nodes == votequorum.QUORUM_NOTIFICATION.encode(**event, node_list=[(1, 2)])

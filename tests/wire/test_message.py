@@ -107,7 +107,7 @@ def test_error_response_without_body_is_parsed():
     assert quorum.MESSAGES.from_server.parse(refusal) == {"id": 0, "size": 24, "error": 7, "body": b""}
 
 
-def test_unknown_id_raises():
+def test_parsing_unknown_message_id_raises():
     with pytest.raises(MessageError, match="unknown id 99"):
         quorum.MESSAGES.from_client.parse(struct.pack("=i4xi4x", 99, 16))
 
@@ -115,7 +115,8 @@ def test_unknown_id_raises():
 @pytest.mark.parametrize(
     "payload", [array.array("I", [1, 2, 3, 4]), bytearray(b"abc"), memoryview(b"abcdef")[::2], [1, 2]]
 )
-def test_payload_is_counted_in_bytes(payload):
+def test_cpg_message_accepts_bytes_like_objects(payload):
+    """The length of the payload is counted in bytes, not in items."""
     assert cpg.MCAST.decode(cpg.MCAST.encode(guarantee=2, message=payload)).message == bytes(payload)
 
 
@@ -135,12 +136,13 @@ def test_message_unpickles_in_another_process():
     assert done.stdout == b"setvotes_request(votes=3, nodeid=2)\n"
 
 
-def test_layout_can_be_copied_with_new_id():
+def test_message_definition_can_be_copied():
     """`dataclasses.replace` gives a layout that encodes the new id."""
     assert wire.message_id(dataclasses.replace(votequorum.GETINFO, id=77).encode(nodeid=1)) == 77
 
 
-def test_layouts_can_be_defined_without_service():
+def test_standalone_messages_can_be_defined():
+    """An event or a failure response does not have to belong to a service."""
     assert event("tick", 3, "tick").encode() == struct.pack("=i4xi4xi4x", 3, 24, 1)
     assert failure("no", 4, "no").is_failure
 
@@ -161,7 +163,8 @@ def test_computed_fields_may_be_omitted(shop):
     assert layout.encode(numbers=[5, 6]) == struct.pack("=i4xi4x", 1, 20) + b"M\x02\x05\x06"
 
 
-def test_encode_needs_size_if_a_field_uses_it(shop):
+def test_encoding_variable_length_bytes_requires_size(shop):
+    """If a field's length is computed from the header's `size`, the caller must pass `size`."""
     layout = shop.request("blob", 1, "data" / c.Bytes(c.this.size - 16))
     assert layout.decode(layout.encode(size=18, data=b"ab")).data == b"ab"
     with pytest.raises(InvalidParam, match=r"blob request\.data"):
@@ -179,7 +182,7 @@ def test_decoding_error_includes_field_path(shop):
         assert caught.value.field == field
 
 
-def test_dump_shows_construct_types(shop):
+def test_dump_formats_enums_strings_and_arrays(shop):
     layout = shop.request(
         "order",
         1,
@@ -226,7 +229,7 @@ def test_parsed_message_supports_deepcopy_and_pickle(shop, clone):
     assert parsed._layout is layout
 
 
-def test_unpickling_undeclared_layout_raises(shop):
+def test_unpickling_unknown_message_type_raises(shop):
     data = pickle.dumps(shop.request("order", 1)).replace(b"shop", b"chop")
     with pytest.raises(pickle.UnpicklingError, match="declare the order request of service 'chop'"):
         pickle.loads(data)
@@ -246,7 +249,7 @@ def test_construct_errors_can_be_copied(clone):
         assert (type(copied), str(copied), copied.path) == (caught.type, str(caught.value), caught.value.path)
 
 
-def test_count_is_computed_in_compiled_struct():
+def test_compiled_struct_fills_in_length_field():
     def compiled(field):
         return c.Struct("count" / CountOf(c.Int8un, "items"), "items" / field).compile()
 
@@ -264,7 +267,7 @@ def test_encode_evaluates_each_field_once(shop):
     assert shop.request("next", 1, *fields).encode(rest={"value": b"a"}).endswith(b"\x00a")
 
 
-def test_circular_size_is_rejected(shop):
+def test_length_must_not_depend_on_size_field(shop):
     layout = shop.request("odd", 1, c.Padding(lambda this: this._io.getvalue()[8] + 1))
     with pytest.raises(InvalidParam, match=r"odd request\.size: the length of the message depends"):
         layout.encode()

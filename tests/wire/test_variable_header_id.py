@@ -28,7 +28,7 @@ def test_any_id_can_be_encoded_and_decoded(id_):
     assert TICK.dump(raw).splitlines()[0].endswith(("id = 0x7fffffff", f"id = {id_}"))
 
 
-def test_id_defaults_to_zero():
+def test_omitted_header_id_is_encoded_as_zero():
     assert OTHER.encode(text=b"a") == OTHER.construct.build({"text": b"a"}) == request(0, b"a")
 
 
@@ -37,7 +37,7 @@ def test_header_id_must_fit_in_int32():
         TICK.encode(id=2**31, count=0)
 
 
-def test_wrong_size_is_rejected():
+def test_decode_rejects_wrong_message_size():
     with pytest.raises(MessageError, match=r"tick event\.size"):
         TICK.decode(ACK.encode(id=3))
 
@@ -59,7 +59,7 @@ def test_handshake_is_not_mistaken_for_a_request():
     assert wire.identify(MESSAGES, handshake.encode(max_msg_size=1)) is handshake
 
 
-def test_response_with_id_0_is_not_a_refusal():
+def test_response_may_have_serial_number_0():
     """Elsewhere, a response with id 0 can mean that the request was refused."""
     assert wire.identify(MESSAGES, ACK.encode(id=0), from_server=True) is ACK
 

@@ -157,7 +157,7 @@ def test_getinfo_includes_qdevice_vote() -> None:
     assert (info.qdevice_votes, info.qdevice_name) == (1, "Example")
 
 
-def test_qdevice_has_node_id_0_and_state_0() -> None:
+def test_quorum_event_lists_qdevice_as_node_0() -> None:
     event = decoded("votequorum", "quorum_notification event", "with a device")
     assert event.node_list == ((1, 1), (0, 0))
 
@@ -168,7 +168,7 @@ def test_notification_echoes_context() -> None:
     assert decoded("votequorum", "expectedvotes_notification event", "four votes") == (1, request.context, 4)
 
 
-def test_isolated_node_reports_peers_as_dead() -> None:
+def test_notifications_of_isolated_node_are_decoded() -> None:
     members = decoded("votequorum", "nodelist_notification event", "one node left")
     assert members.node_list == (1,)
     states = decoded("votequorum", "quorum_notification event", "one node left")

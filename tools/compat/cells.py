@@ -162,7 +162,7 @@ CELLS = (
         "arm64",
         "qemu-aarch64",
         explained={
-            "tests/ring/test_semaphore.py::test_post_wakes_waiter_from_another_libc": (
+            "tests/ring/test_semaphore.py::test_waiter_using_a_different_libc_is_woken": (
                 "The test waits for arm64's futex system call number to appear in /proc, but under qemu-user "
                 "/proc shows the host's number."
             )

@@ -87,7 +87,7 @@ def test_junit_report_is_parsed_into_test_results(tmp_path: Path) -> None:
     assert read(report) == Report(("test_it.py::test_passes",), 1, failed)
 
 
-def test_table_shows_each_kind_of_result() -> None:
+def test_report_lists_passed_and_failed_runs() -> None:
     outcomes = [
         Outcome(
             CELL, Versions("3.1.7", "2.0.6", "3.11.2"), passed=5, skipped=1, seconds=90, commit="0123abcd"
@@ -151,7 +151,7 @@ def test_failed_test_is_rerun_serially(tmp_path: Path, env: Environment) -> None
     )
 
 
-def test_corosync_env_var_is_not_inherited(
+def test_pytest_does_not_inherit_corosync_env_var(
     tmp_path: Path, env: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """For `make compat`, COROSYNC names a directory, but the tests would treat it as a program."""

@@ -35,7 +35,8 @@ def events(*numbers: int) -> list[list[object]]:
 
 
 @pytest.mark.parametrize("numbers", [(0, 1, 2, 3, 4, 5), (2, 3, 4, 5), (2, 4, 5), (5,)])
-def test_events_before_trackstart_are_not_required(numbers: tuple[int, ...]) -> None:
+def test_recorded_history_may_start_mid_log(numbers: tuple[int, ...]) -> None:
+    """A client that starts tracking late misses the earlier events, which is not a mismatch."""
     assert find_mismatch(events(*numbers), LOG, until=6, lost=False) is None
 
 
@@ -60,12 +61,13 @@ def test_event_log_check_tolerates_daemon_crash() -> None:
     assert find_mismatch([*events(4, 5), ["quorum", "1.6", True, [1]]], LOG, until=6, lost=True) is None
 
 
-def test_events_after_client_exit_are_not_required() -> None:
+def test_exited_client_is_allowed_to_miss_events() -> None:
+    """A history is only compared with the events that were logged before the client exited."""
     assert find_mismatch(events(1, 2), LOG, until=3.5, lost=False) is None
     assert find_mismatch(events(1, 2), LOG, until=6, lost=False)
 
 
-def test_tracker_may_receive_first_ring_id_twice() -> None:
+def test_history_check_allows_repeated_first_event() -> None:
     """A history may start with a ring that is announced again later."""
     assert find_mismatch(events(2, 2, 4, 5), LOG, until=6, lost=False, starts_early=True) is None
     assert find_mismatch(events(2, 2, 2, 4, 5), LOG, until=6, lost=False, starts_early=True)

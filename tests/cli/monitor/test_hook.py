@@ -117,7 +117,7 @@ async def test_quorum_hook_runs_when_daemon_is_lost(log: Path) -> None:
         await logged(log, "status: quorate", "lost: unknown", "status: quorate")
 
 
-async def test_restart_between_polls_is_reported() -> None:
+async def test_quick_corosync_restart_is_reported() -> None:
     notices: list[Notice] = []
     async with simulated_cluster(nodes=3) as cluster, trio.open_nursery() as nursery:
         nursery.start_soon(watching.Watching(cluster.address(1), QUERY_TIMEOUT, notices.append).run)
@@ -153,7 +153,7 @@ async def test_hook_reports_unknown_state_if_daemon_hangs(
     assert notices[0].event == "unknown"
 
 
-async def test_final_hook_gets_count_of_missed_changes(log: Path) -> None:
+async def test_hook_is_told_how_many_changes_it_missed(log: Path) -> None:
     """The final command sees it in QUORUM_DROPPED."""
     asked = trio.Event()
 
@@ -386,7 +386,7 @@ def fake_ip(tmp_path: Path, log: Path) -> dict[str, str]:
         ("unknown", "", False, ""),
     ],
 )
-def test_only_first_member_holds_floating_ip(
+def test_floating_ip_example_picks_first_quorate_node(
     fake_ip: dict[str, str], log: Path, state: str, members: str, has: bool, done: str
 ) -> None:
     """Only the first node of a quorate partition holds the address."""
@@ -397,7 +397,7 @@ def test_only_first_member_holds_floating_ip(
     assert log.read_text() == (f"{done} 192.0.2.10/24 dev eth0\n" if done else "")
 
 
-def test_floating_address_is_removed_on_error(fake_ip: dict[str, str], log: Path) -> None:
+def test_floating_ip_example_removes_ip_on_error(fake_ip: dict[str, str], log: Path) -> None:
     """The address is removed even if `ip address show` fails."""
     log.with_name("log.broken").touch()
     told = {"QUORUM_STATE": "unknown", "QUORUM_MEMBERS": "", "QUORUM_NODE_ID": ""}
@@ -476,7 +476,7 @@ def test_systemd_unit_is_valid(tmp_path: Path) -> None:
     assert done.stderr == ""
 
 
-def test_systemd_unit_and_monitor_set_same_env() -> None:
+def test_hook_gets_same_variables_from_systemd() -> None:
     """If monitor is killed, the unit runs the command with the variables that monitor would set."""
     unit = (ROOT / "contrib" / "votequorum-monitor@.service").read_text()
     told = dict(re.findall(r"(QUORUM_\w+)=(\S*)", unit))

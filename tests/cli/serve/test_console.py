@@ -68,7 +68,7 @@ async def test_reload_applies_new_config() -> None:
         assert cluster.model.node(1).votequorum.db.us.expected_votes == 5
 
 
-async def test_console_sees_external_reload() -> None:
+async def test_console_sees_node_added_by_reload() -> None:
     async with simulated_cluster(2) as cluster:
         console = Console(cluster)
         console.run("split 1:2")

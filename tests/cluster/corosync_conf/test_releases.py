@@ -97,7 +97,7 @@ def test_3_1_9_and_3_1_10_accept_different_files(content, starts, starts_with_3_
     assert (refusal(content, "3.1.9") == "", refusal(content, "3.1.10") == "") == (starts, starts_with_3_1_10)
 
 
-def test_3_1_10_parses_section_inside_node():
+def test_parser_for_3_1_10_allows_node_subsections():
     keys = keys_in_3_1_10(conf().replace(b"name: a", b"site {\nnodeid: x\n}\nname: a"))
     assert {name: value for name, value in keys.items() if name.startswith("nodelist.")} == {
         "nodelist.node.0.nodeid": 1,
@@ -107,7 +107,8 @@ def test_3_1_10_parses_section_inside_node():
     }
 
 
-def test_3_1_10_parses_section_inside_logger():
+def test_logger_subsys_may_have_subsections():
+    """corosync 3.1.10 accepts a section that is nested in `logger_subsys`."""
     keys = keys_in_3_1_10(conf(after="logging {\nlogger_subsys {\ninner {\ndebug: x\n}\nsubsys: A\n}\n}\n"))
     assert keys["logging.logger_subsys.A.inner.debug"] == "x"
 
@@ -119,7 +120,7 @@ def test_byte_0xa0_is_kept_inside_value():
     )
 
 
-def test_corosync_log_options_are_stored_globally():
+def test_logging_daemon_corosync_sets_global_keys():
     """Options in a logging_daemon section named corosync are stored directly under logging."""
     keys = keys_in_3_1_10(conf(after="logging {\nlogging_daemon {\nname: corosync\ndebug: on\n}\n}\n"))
     assert [name for name in keys if name.startswith("logging.")] == ["logging.debug"]

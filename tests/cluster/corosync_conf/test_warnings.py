@@ -41,7 +41,7 @@ def test_dotted_section_name_is_not_nested() -> None:
     assert messages_for("old.quorum {\n}\n" + conf(3)) == ()
 
 
-def test_unclosed_section_does_not_hide_error() -> None:
+def test_first_of_two_config_errors_is_reported() -> None:
     """An unclosed section later in the file does not replace the remedy."""
     text = conf(3).replace("version: 2", "version: two").replace(f"{NODE}    }}\n", NODE)
     with pytest.raises(ConfigurationError, match=r"line 2: .* expected to be integer"):
@@ -60,7 +60,7 @@ def test_unclosed_section_does_not_hide_error() -> None:
         ("ring0_addr: ", "10.0.0.3"),
     ],
 )
-def test_error_points_to_trailing_comment(key: str, value: str) -> None:
+def test_comment_after_value_is_explained_in_error(key: str, value: str) -> None:
     before = key.partition("\n")[0] if "\n" in key else key + value
     text = conf(3).replace(before, f"{key}{value}  # note")
     with pytest.raises(ConfigurationError, match=f"on its own line; corosync reads '{value}  # note'"):

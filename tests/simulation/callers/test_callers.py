@@ -36,14 +36,14 @@ KNOWN_CALLERS = {
 
 
 @pytest.mark.parametrize("name", KNOWN_CALLERS)
-def test_stale_quorum_is_not_reported(name):
+def test_watcher_does_not_report_stale_quorum(name):
     """Each of these callers has reported quorum long after its node had lost it."""
     outcome = run_plan(KNOWN_CALLERS[name])
     assert outcome.violation is None, "\n".join([outcome.violation, *outcome.trace])
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_status_of_old_membership_is_not_returned(seed):
+def test_isolated_node_does_not_report_stale_quorum(seed):
     """The status of the old ring must not be combined with the healthy statistics of the new one."""
     partition = Episode(Fault.PARTITION, start=0.1, resume=0.1, end=8.4)
     tasks = (Habits(iterates=False),)
