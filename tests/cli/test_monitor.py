@@ -21,7 +21,7 @@ import click
 import pytest
 
 from harness.cluster import Cluster, three_nodes
-from harness.config import Config, Device
+from harness.config import PATIENT_TOTEM, Config, Device
 from harness.cref import CS_OK, CQuorum, CVotequorum
 from harness.daemon import Daemon
 from harness.waiting import DEADLINE, eventually, eventually_async
@@ -136,20 +136,29 @@ def test_partition_events_match_libquorum(cluster3: Cluster, tmp_path: Path) -> 
 
 def wait_until_caught_up(monitor: Monitor, quorum: CQuorum, total_votes: int) -> None:
     """Block until monitor has printed everything that libquorum was notified of, and the current votes."""
+    first_ring = monitor.wait_for("status")["ring_id"]["seq"]
 
     def told() -> bool:
         assert quorum.dispatch() == CS_OK
+        # libquorum also sees any ring that formed while monitor was starting.
+        events = [event for event in quorum.events if event[1][1] > first_ring]
         votes = [line["total_votes"] for line in monitor.events() if line["event"] == "votes"]
-        return announced(monitor) == expected(quorum.events, quorate=True) and votes[-1:] == [total_votes]
+        return announced(monitor) == expected(events, quorate=True) and votes[-1:] == [total_votes]
 
     eventually(told, otherwise=lambda: f"{monitor.events()} are {quorum.events}, {total_votes} votes")
 
 
-def test_expected_votes_change_is_printed(cluster3: Cluster, tmp_path: Path) -> None:
+@pytest.fixture
+def stable_cluster(start_cluster: StartCluster) -> Cluster:
+    """Three nodes that keep their ring if the machine stalls, so that `monitor` reports nothing else."""
+    return start_cluster(Config(nodes=three_nodes(), totem=PATIENT_TOTEM))
+
+
+def test_expected_votes_change_is_printed(stable_cluster: Cluster, tmp_path: Path) -> None:
     """Each change prints the expected votes, followed by the resulting totals."""
-    with cluster3[1].namespace():
+    with stable_cluster[1].namespace():
         votequorum = CVotequorum()
-    with votequorum, Monitor(cluster3[2], tmp_path) as monitor:
+    with votequorum, Monitor(stable_cluster[2], tmp_path) as monitor:
         for votes in (4, 5, 5, 4):
             assert votequorum.setexpected(votes) == CS_OK
             wait_until_last(monitor, event="votes", expected_votes=votes)
@@ -172,10 +181,10 @@ def wait_until_last(monitor: Monitor, **values: Any) -> None:
     )
 
 
-def test_monitor_reports_change_in_node_votes(cluster3: Cluster, tmp_path: Path) -> None:
-    with cluster3[1].namespace():
+def test_monitor_reports_change_in_node_votes(stable_cluster: Cluster, tmp_path: Path) -> None:
+    with stable_cluster[1].namespace():
         votequorum = CVotequorum()
-    with votequorum, Monitor(cluster3[1], tmp_path) as monitor:
+    with votequorum, Monitor(stable_cluster[1], tmp_path) as monitor:
         # Expected votes rise with the votes present, and corosync announces that.
         assert votequorum.setvotes(2, 3) == CS_OK
         last = monitor.wait_for("votes")
