@@ -60,7 +60,7 @@ def tracked() -> set[str]:
     return {name for name in listed.stdout.decode().split("\0") if (ROOT / name).is_file()}
 
 
-def test_no_empty_tracked_files(tracked: set[str]) -> None:
+def test_repository_contains_no_empty_files(tracked: set[str]) -> None:
     empty = {Path(name).name for name in tracked if not (ROOT / name).stat().st_size}
     assert empty <= {"__init__.py", "py.typed"}
 

@@ -137,7 +137,7 @@ async def test_node_may_have_both_ipv4_and_ipv6_links(start_daemon, addresses):
             assert len(await cfg.ring_status_get()) == 3
 
 
-async def test_ring_status_raises_if_node_has_no_name(start_daemon):
+async def test_ring_status_request_that_would_crash_is_not_sent(start_daemon):
     """The request would crash corosync, so it is not sent."""
     if installation.demands_encryption():
         pytest.skip("this corosync has no udpu transport")
@@ -153,7 +153,7 @@ async def test_ring_status_raises_if_node_has_no_name(start_daemon):
 # --- configuration ---
 
 
-async def test_previous_reload_error_is_not_repeated(start_daemon, monkeypatch):
+async def test_reload_error_does_not_include_a_stale_message(start_daemon, monkeypatch):
     if installation.version() >= (3, 1, 9):
         pytest.skip("this corosync deletes the key that the test sets in its place")
     with start_daemon(Config()).namespace():

@@ -339,7 +339,7 @@ async def test_concurrent_insert_does_not_affect_listing(start_daemon, monkeypat
             assert await cmap.keys("example.1.") == ["example.1.name"]
 
 
-async def test_key_replaced_during_listing_is_kept(start_daemon):
+async def test_listing_keys_is_safe_during_delete_and_set(start_daemon):
     node = start_daemon(Config())
     with node.namespace():
         async with Cmap.initialize() as cmap:

@@ -168,7 +168,7 @@ async def test_fragments_are_dropped_if_sender_leaves(any_daemon: AnyDaemon) -> 
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_large_message_is_intact_if_members_join(any_daemon: AnyDaemon) -> None:
+async def test_large_message_survives_membership_changes(any_daemon: AnyDaemon) -> None:
     """A membership change interrupts a fragmented message, which must then be sent again."""
     message = random.Random(0).randbytes(5 * WHOLE)
     joins = 0
@@ -236,7 +236,7 @@ async def test_mcast_waits_for_frozen_daemon(daemon: Daemon) -> None:
 
 
 @all_backends()
-async def test_unread_messages_are_kept(any_daemon: AnyDaemon) -> None:
+async def test_slow_reader_loses_no_messages(any_daemon: AnyDaemon) -> None:
     message = bytes(WHOLE)
     count = MAX_UNREAD_EVENT_BYTES // WHOLE * 2
     async with member() as cpg:
@@ -279,7 +279,7 @@ async def test_mcast_before_close_is_delivered(
 
 
 @pytest.mark.parametrize("items", [4, WHOLE // 4 + 1])
-async def test_array_payload_is_measured_in_bytes(any_shm_daemon, items):
+async def test_typed_array_is_sent_as_raw_bytes(any_shm_daemon, items):
     words = array.array("I", range(items))
     async with member() as cpg:
         await cpg.mcast(words)

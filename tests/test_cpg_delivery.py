@@ -185,7 +185,7 @@ async def test_finalize_does_not_corrupt_message_in_flight(dropping):
             assert await next_message(receiver) == message
 
 
-async def test_reader_skips_no_message_during_finalize():
+async def test_concurrent_finalize_leaves_no_gap_in_messages():
     """`finalize` discards events, so another task must not get any later ones."""
     received = []
 
@@ -249,7 +249,7 @@ async def test_mcast_validates_payload_type():
                 await cpg.mcast(message)
 
 
-async def test_group_name_may_be_userstring():
+async def test_group_name_may_be_a_string_like_object():
     async with simulated_cluster(1) as cluster, Cpg.initialize(address=cluster.address(1)) as cpg:
         await cpg.join(UserString("group"))
         assert (await cpg.next_event()).group == "group"
@@ -330,7 +330,7 @@ async def test_close_times_out_if_mcast_is_undelivered(held, monkeypatch):
                 await cpg.mcast(b"never")
 
 
-async def test_client_does_not_await_delivery_on_exception(held):
+async def test_exception_closes_handle_without_flushing(held):
     """We couldn't report a loss anyway, and Ctrl-C must not wait for the cluster."""
     async with simulated_cluster(1) as cluster:
         with pytest.raises(KeyError):  # noqa: PT012
@@ -342,7 +342,7 @@ async def test_client_does_not_await_delivery_on_exception(held):
 
 
 @pytest.mark.parametrize("size", [1, 10_000])
-async def test_reading_raw_events_does_not_block_close(size):
+async def test_close_does_not_hang_after_low_level_reads(size):
     """The handle must not wait for events that the program has taken from `Cpg.connection`."""
     async with simulated_member() as cpg:
         await cpg.connection.next_event()

@@ -106,7 +106,7 @@ def test_all_c_library_codes_are_defined(common: ctypes.CDLL) -> None:
     assert named <= {int(code) for code in CsErrorCode}
 
 
-def test_error_class_name_sets_default_error_code():
+def test_subclass_infers_error_code_from_its_name():
     """The name only supplies a code that is neither declared nor inherited."""
 
     class NotExist(CsError):

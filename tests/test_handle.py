@@ -254,7 +254,7 @@ async def test_new_event_makes_fileno_readable(
 
 
 @all_backends()
-async def test_context_attribute_keeps_its_value(any_daemon: AnyDaemon) -> None:
+async def test_user_context_can_be_stored_on_handle(any_daemon: AnyDaemon) -> None:
     async with await Votequorum.initialize() as handle:
         assert handle.context is None
         handle.context = marker = object()

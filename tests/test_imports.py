@@ -88,3 +88,11 @@ def test_test_modules_do_not_import_each_other():
     statement = re.compile(r"^ *(?:from|import) [\w. ]*\btest_.*", re.MULTILINE)
     paths = [*Path(__file__).parent.rglob("*.py")]
     assert [line for path in paths for line in statement.findall(path.read_text())] == []
+
+
+def test_watch_quorum_does_not_import_simulator() -> None:
+    code = (
+        "import sys, votequorum_ipc.node.watch; "
+        "print([name for name in sys.modules if 'ipc.cluster' in name])"
+    )
+    assert subprocess.check_output([sys.executable, "-c", code], text=True) == "[]\n"

@@ -62,7 +62,7 @@ async def test_v2_daemon_gets_no_v3_requests(start_daemon):
             assert await cmap.get("totem.version") == 2
 
 
-async def test_corosync_2_reload_response_is_accepted(start_daemon, shm_daemon, monkeypatch):
+async def test_reload_accepts_response_format_of_corosync_2(start_daemon, shm_daemon, monkeypatch):
     """A reload response with id 15 is accepted from corosync 2, but not from corosync 3."""
 
     async def respond_with_id_15(*args, **kwargs):
@@ -85,7 +85,7 @@ async def test_version_is_read_from_connected_daemon(start_daemon, shm_daemon):
             assert (await cfg.node_status_get(1)).nodeid == 1
 
 
-async def test_version_is_not_checked_if_given_a_socket(shm_daemon):
+async def test_connected_socket_skips_corosync_version_check(shm_daemon):
     """A client that is given a connected socket has no address at which to check the version."""
     async with Quorum.initialize(address=shm_daemon.connect("quorum")) as quorum:
         assert await quorum.getquorate()
@@ -164,6 +164,6 @@ with Cfg.initialize() as cfg:
 
 
 @pytest.mark.real_root
-def test_cfg_client_still_works_after_setuid(shm_daemon):
+def test_version_check_works_after_dropping_privileges(shm_daemon):
     done = shm_daemon.run([sys.executable, "-c", DROPS_PRIVILEGES])
     assert (done.stdout, done.stderr) == ("1\n", "")

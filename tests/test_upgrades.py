@@ -122,7 +122,7 @@ def test_exporter_reconnects_after_upgrade(tmp_path: Path) -> None:
                 cluster.up(1)
 
 
-def test_upgrade_does_not_break_run_supervisor(tmp_path: Path) -> None:
+def test_supervisor_keeps_working_after_package_upgrade(tmp_path: Path) -> None:
     """If `run` is killed, its supervisor notifies the other nodes that the command has stopped."""
     run = ["-m", "votequorum_ipc", "run", "--lock", "web", "--stop-within", "1"]
     with simulated_cluster_in_thread(nodes=3) as cluster:

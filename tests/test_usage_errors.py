@@ -26,7 +26,7 @@ from votequorum_ipc.retry import Backoff
 
 
 @pytest.mark.parametrize("cls", [Votequorum, Quorum, Cmap, Cfg])
-def test_constructor_suggests_initialize(cls: type) -> None:
+def test_instantiating_async_client_directly_raises(cls: type) -> None:
     with pytest.raises(TypeError, match=rf"with {cls.__name__}\.initialize\(\).*votequorum_ipc\.blocking"):
         cls()
     with pytest.raises(TypeError, match=r"cannot be instantiated directly"):
@@ -43,13 +43,13 @@ def test_forgotten_await_raises_helpful_error() -> None:
 @pytest.mark.parametrize(
     "cls", [blocking.Votequorum, blocking.Quorum, blocking.Cmap, blocking.Cfg], ids=lambda cls: cls.__name__
 )
-def test_blocking_constructor_suggests_initialize(cls: type) -> None:
+def test_instantiating_blocking_client_directly_raises(cls: type) -> None:
     with pytest.raises(TypeError, match=rf"with {cls.__name__}\.initialize\(\)"):
         cls()
 
 
 @all_backends()
-async def test_wrong_argument_type_warns_or_raises(shm_daemon: Daemon) -> None:
+async def test_wrong_argument_type_gets_a_helpful_message(shm_daemon: Daemon) -> None:
     async with await Votequorum.initialize() as handle:
         with pytest.warns(UserWarning, match=r"trackstart\(flags=TrackFlags\.CHANGES\)"):
             await handle.trackstart(TrackFlags.CHANGES)
@@ -72,7 +72,7 @@ async def test_iterating_before_trackstart_warns(shm_daemon: Daemon) -> None:
         await anext(handle.events())
 
 
-def test_blocking_api_warning_has_callers_filename(simulated_corosync):
+def test_warning_points_to_the_calling_file(simulated_corosync):
     with (
         blocking.Votequorum.initialize() as vq,
         pytest.warns(UserWarning, match="no event") as warned,

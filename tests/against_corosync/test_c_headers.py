@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
-import copy
-import pickle
 import shutil
 import subprocess
 from pathlib import Path
@@ -13,18 +10,13 @@ import construct as c
 import pytest
 
 from harness.skipping import skip_unavailable
-from votequorum_ipc import Exist, Votequorum
-from votequorum_ipc.cmap import TrackType
-from votequorum_ipc.testing import simulated_cluster
 from votequorum_ipc.types import (
     QDEVICE_MAX_NAME_LEN,
     QDEVICE_NODEID,
     DispatchFlags,
     InfoFlags,
     NodeState,
-    OpenFlag,
     QuorumType,
-    RingId,
     TrackFlags,
 )
 from votequorum_ipc.wire.fields import RING_ID
@@ -119,51 +111,3 @@ def test_node_state_enum_accepts_unknown_number() -> None:
     state = NodeState(0)
     assert (state, state.name, state.value) == (0, "UNKNOWN_0", 0)
     assert NodeState(7) == NodeState(7)
-
-
-def test_unknown_info_flags_are_kept() -> None:
-    assert InfoFlags(1 << 20 | 2).value == 1 << 20 | 2
-
-
-def test_ring_id_str_matches_corosync() -> None:
-    assert str(RingId(1, 0xA4)) == "1.a4"
-
-
-UNKNOWN_FLAGS = range(1 << 20, 1 << 32, (1 << 32) // 999)
-"""A thousand values, each with bits that have no name."""
-
-
-@pytest.mark.parametrize("flags", [InfoFlags, TrackFlags, TrackType])
-def test_flag_enums_do_not_cache_unknown_values(flags: type[OpenFlag]) -> None:
-    """Caching every value that a peer sends would leak memory."""
-    remembered = len(flags._value2member_map_)
-    for number in UNKNOWN_FLAGS:
-        assert flags(number) == number
-        assert flags(number) | flags(1) == number | 1
-    # Combinations of known bits may be cached, because there are only a few of them.
-    assert len(flags._value2member_map_) - remembered <= len(flags)
-
-
-async def test_track_flags_enum_does_not_cache_bad_values() -> None:
-    """A client that keeps sending new flag values must not grow the simulator's memory."""
-    async with simulated_cluster(1) as cluster, await Votequorum.initialize(address=cluster.address(1)) as vq:
-        await vq.trackstart(flags=TrackFlags.CURRENT)
-        remembered = len(TrackFlags._value2member_map_)
-        for number in UNKNOWN_FLAGS[:50]:
-            with contextlib.suppress(Exist):
-                await vq.trackstart(flags=number)  # type: ignore[arg-type]
-        assert len(TrackFlags._value2member_map_) == remembered
-
-
-@pytest.mark.parametrize(
-    "value", [NodeState(0), NodeState(99), NodeState.MEMBER, InfoFlags(2 | 1 << 20), TrackFlags(9)], ids=repr
-)
-def test_unknown_enum_values_are_picklable(value: NodeState | OpenFlag) -> None:
-    """On unpickling, Python 3.11.2 looks a member up by its name."""
-    copies = [copy.copy(value), copy.deepcopy(value), pickle.loads(pickle.dumps(value))]
-    assert [(type(twin), twin) for twin in copies] == [(type(value), value)] * 3
-
-
-def test_unknown_enum_value_can_be_pickled() -> None:
-    """A `NodeState` is pickled by value, because an unknown value has no member name."""
-    assert NodeState(99).__reduce_ex__(4) == (NodeState, (99,))

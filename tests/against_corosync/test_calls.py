@@ -134,7 +134,7 @@ async def test_c_client_sees_changed_votes(
 
 
 @all_backends()
-async def test_extra_info_raises_on_old_corosync(both: tuple[Votequorum, CVotequorum]) -> None:
+async def test_qdevice_extra_info_needs_newer_corosync(both: tuple[Votequorum, CVotequorum]) -> None:
     """corosync 3.1.10 and older don't have the extra info calls."""
     ours, _ = both
     if knows_extra_info():

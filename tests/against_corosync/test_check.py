@@ -66,7 +66,7 @@ def test_vqsim_confirms_counterexamples(name: str, capsys: pytest.CaptureFixture
         (["10", "10", "10"], False, "disagrees with the model: expected quorate nodes {1 2}, got {1}"),
     ],
 )
-def test_flaky_vqsim_run_does_not_fail_the_check(
+def test_nondeterministic_vqsim_result_is_inconclusive(
     ends: list[str],
     agrees: bool,
     said: str,

@@ -105,7 +105,7 @@ def test_cannot_register_while_corosync_qdevice_runs(node: Daemon) -> None:
     terminate(theirs)
 
 
-async def test_device_refused_if_corosync_qdevice_runs(node: Daemon) -> None:
+async def test_cannot_register_beside_corosync_qdevice(node: Daemon) -> None:
     """votequorum accepts the same name twice, so our polls would override qnetd's vote."""
     theirs = start(node, ["corosync-qdevice", "-f"])
     wait_for_output(node, QUORATE)

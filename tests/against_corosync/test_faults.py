@@ -104,7 +104,7 @@ async def tracking(subject, node):
     return quorum
 
 
-async def test_paused_node_is_dropped_until_resumed(open_subject):
+async def test_frozen_node_leaves_membership_and_rejoins(open_subject):
     """A paused daemon does not respond, and its peers drop it until it resumes."""
     async with (
         open_subject(THREE) as subject,

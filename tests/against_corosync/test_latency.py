@@ -84,7 +84,7 @@ _ANSWER_SIZE = 512
         (wire.QDEVICE_UNREGISTER.encode(name="one"), ""),
     ],
 )
-async def test_getinfo_briefly_returns_old_device_name(
+async def test_renaming_qdevice_is_not_visible_immediately(
     clock: object, daemon: Daemon | None, request_: bytes, after: str
 ) -> None:
     """getinfo still returns the old name immediately after an update or unregistration."""

@@ -151,7 +151,7 @@ def test_shm_directory_is_not_world_readable(shm_daemon: Daemon) -> None:
 # --- rings and notification bytes ---
 
 
-def test_libqb_shrinks_ring_buffer_header_files(shm_daemon: Daemon) -> None:
+def test_libqb_client_truncates_some_shm_files(shm_daemon: Daemon) -> None:
     """Only the request ring's header, which holds the flow control word, keeps its size."""
     whole = int(RING_HEADER.sizeof())
     with RawConnection(shm_daemon) as bare:
@@ -164,7 +164,7 @@ def test_libqb_shrinks_ring_buffer_header_files(shm_daemon: Daemon) -> None:
         assert sizes == {"request": whole, "response": cut, "event": cut}
 
 
-def test_only_events_write_a_byte_to_the_socket(shm_daemon: Daemon) -> None:
+def test_socket_signals_events_but_not_responses(shm_daemon: Daemon) -> None:
     with RawConnection(shm_daemon) as bare:
         bare.socket.setblocking(False)
         bare.send(GETINFO)
@@ -178,7 +178,7 @@ def test_only_events_write_a_byte_to_the_socket(shm_daemon: Daemon) -> None:
         assert len(bare.socket.recv(100)) == 2
 
 
-def test_daemon_hangs_without_notification_byte(start_daemon: StartDaemon) -> None:
+def test_shm_request_must_be_announced_on_the_socket(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config())
     with RawConnection(daemon) as bare, RawConnection(daemon) as other:
         bare.send(GETINFO, notification_byte=False)
@@ -238,14 +238,16 @@ def test_unknown_request_id_is_rejected(shm_daemon: Daemon, number: int) -> None
         assert reply_error(answer) == CsErrorCode.INVALID_PARAM
 
 
-def test_request_with_too_small_size_field_succeeds(shm_daemon: Daemon) -> None:
+def test_corosync_tolerates_understated_request_size(shm_daemon: Daemon) -> None:
     with RawConnection(shm_daemon) as bare:
         bare.send(with_size(1))
         assert reply_error(bare.answer()) == CS_OK
 
 
 @pytest.mark.parametrize(("size", "answered"), [(1 << 21, CsErrorCode.OK), (-5, CsErrorCode.INVALID_PARAM)])
-def test_invalid_size_gets_error_or_disconnect(shm_daemon: Daemon, size: int, answered: CsErrorCode) -> None:
+def test_request_with_wrong_size_field_is_refused(
+    shm_daemon: Daemon, size: int, answered: CsErrorCode
+) -> None:
     """Older daemons respond. Since libqb 2.0.10, the daemon closes the connection."""
     with RawConnection(shm_daemon) as bare:
         bare.send(with_size(size))
@@ -432,7 +434,7 @@ def test_setexpected_notifies_even_if_unchanged(start_daemon: StartDaemon) -> No
             assert eventually(client.take) == [("expectedvotes", 7, 1)]
 
 
-def test_node_without_provider_reports_quorate(start_daemon: StartDaemon) -> None:
+def test_node_is_quorate_without_a_quorum_provider(start_daemon: StartDaemon) -> None:
     """Only the nodelist notification lists members."""
     daemon = start_daemon(Config(provider=None))
     with daemon.namespace(), CQuorum(model=0) as model0, CQuorum(model=1) as model1:
@@ -456,7 +458,7 @@ def test_cmap_keys_iterate_in_byte_order(start_daemon: StartDaemon) -> None:
 
 
 @pytest.mark.skipif(sys.byteorder == "big", reason="the value of a sem_t is its second word there")
-def test_libc_sem_post_overflows_negative_semaphore() -> None:
+def test_sem_post_on_minus_one_corrupts_adjacent_word() -> None:
     """sem_post() on a count of -1 overflows into the next word, the flow control level."""
     sent_and_level = ctypes.create_string_buffer(struct.pack("=ii", -1, 0), SEM_T_SIZE)
     assert ctypes.CDLL(None).sem_post(sent_and_level) == 0

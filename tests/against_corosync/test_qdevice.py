@@ -341,7 +341,7 @@ async def test_device_stays_alive_when_voting_no(single: Daemon) -> None:
     assert log_times(single, "lost contact") == []
 
 
-async def test_leave_registered_option_keeps_the_vote(single: Daemon) -> None:
+async def test_device_can_be_told_to_keep_its_vote_on_exit(single: Daemon) -> None:
     """Cancellation withdraws the vote, unless `leave_registered` is set."""
     async with watch(single) as (one,):
         async with devices(single, vote=lambda _: yes):
@@ -594,7 +594,7 @@ async def test_missing_device_model_is_reported(shm_daemon: Daemon) -> None:
 
 
 @pytest.mark.parametrize("model", ["net", "none-of-corosync's", "votequorum-ipc"])
-def test_corosync_accepts_any_model_name(start_daemon: StartDaemon, model: str) -> None:
+def test_quorum_device_model_may_be_any_string(start_daemon: StartDaemon, model: str) -> None:
     node = start_daemon(Config(nodes=(Node(1), Node(2)), device=Device(model=model, votes=None)))
     status = node.status()
     assert status
@@ -669,7 +669,7 @@ async def test_odd_vote_total_disables_tie_breaker(
 
 
 @pytest.mark.parametrize("number", [1, 2, 2**31, 2**32 - 1])
-async def test_any_nonzero_value_casts_the_vote(single: Daemon, number: int) -> None:
+async def test_qdevice_poll_treats_nonzero_as_a_yes_vote(single: Daemon, number: int) -> None:
     """As in C, any value other than 0 casts the vote."""
     async with watch(single) as (one,):
         with single.namespace():

@@ -44,7 +44,7 @@ def is_known_difference(
 @pytest.mark.parametrize(
     ("kind", "nodes", "keeps"), [("ffsplit", 4, True), ("ffsplit", 4, False), ("lms", 5, True)]
 )
-def test_qnetd_votes_as_check_command_predicts(
+def test_model_of_qnetd_matches_real_qnetd(
     kind: str, nodes: int, keeps: bool, tie_breaker: str, steps: int, tmp_path: Path
 ) -> None:
     if why_unavailable:

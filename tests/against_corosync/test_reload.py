@@ -112,7 +112,7 @@ async def test_restart_is_suggested_if_node_id_changes(
     assert "restart corosync on node3" in why_not_quorate(status)
 
 
-async def test_simulator_is_accurate_without_votequorum(start_daemon: StartDaemon, host: Host) -> None:
+async def test_no_quorum_provider_behaves_like_corosync(start_daemon: StartDaemon, host: Host) -> None:
     """Without a provider, the quorum type is FREE and the votequorum service is absent."""
     config = Config(nodes=PAIR, provider=None)
 

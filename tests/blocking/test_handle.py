@@ -158,7 +158,7 @@ def test_reentrant_call_raises_busy(vq: Votequorum, any_daemon: AnyDaemon) -> No
         vq.getinfo(timeout=DEADLINE)
 
 
-def test_signal_handler_does_not_inherit_timeout(vq: Votequorum, blocking_clock: BlockingClock) -> None:
+def test_call_in_signal_handler_has_its_own_timeout(vq: Votequorum, blocking_clock: BlockingClock) -> None:
     """The handler uses another handle after the deadline of the interrupted call has passed."""
     answers: list[object] = []
 
@@ -302,7 +302,7 @@ def test_generated_clients_are_up_to_date() -> None:
 
 
 @pytest.mark.parametrize(("theirs", "ours"), CLASSES)
-def test_client_classes_are_introspectable(theirs: type, ours: type) -> None:
+def test_client_classes_have_source_and_type_hints(theirs: type, ours: type) -> None:
     """Each client is an ordinary class in its own module, with source code and type hints."""
     assert ours.__module__ == f"votequorum_ipc.blocking.{theirs.__name__.lower()}"
     assert inspect.getsource(ours).startswith(f"class {theirs.__name__}(")
@@ -347,7 +347,7 @@ def test_clients_are_subclasses_of_handle() -> None:
     assert all(issubclass(ours, Handle) for _, ours in CLASSES)
 
 
-def test_dir_lists_blocking_client_classes() -> None:
+def test_package_exports_all_blocking_clients() -> None:
     """The package lists its clients, and raises `AttributeError` for any other name."""
     with pytest.raises(AttributeError, match="has no attribute 'Nothing'"):
         package.Nothing  # noqa: B018

@@ -70,7 +70,7 @@ def memberships_formed(daemon) -> int:
 
 @pytest.mark.thorough
 @pytest.mark.timeout(240)
-def test_inconsistent_nodelists_cause_livelock(
+def test_cluster_never_stabilizes_if_nodelists_differ(
     start_cluster: StartCluster,
 ) -> None:
     """A real cluster keeps re-forming while only some members have a running node in their file."""

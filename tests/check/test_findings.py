@@ -74,7 +74,9 @@ def test_two_nodes_tolerate_no_failure_by_default() -> None:
         (3, DeviceKind.EXCLUSIVE, Reachability.HAPPENS),
     ],
 )
-def test_split_brain_depends_on_device_kind(nodes: int, kind: DeviceKind, expected: Reachability) -> None:
+def test_split_brain_depends_on_qdevice_algorithm(
+    nodes: int, kind: DeviceKind, expected: Reachability
+) -> None:
     assert outcome(ClusterConfig.of(nodes, device=DEVICE), "split brain", kind) is expected
 
 
@@ -196,7 +198,7 @@ def test_checker_detects_injected_votequorum_bugs(name: str, monkeypatch: pytest
 
 
 @pytest.mark.parametrize("nodes", [8, pytest.param(16, marks=pytest.mark.thorough)])
-def test_fewest_failures_to_lose_quorum_are_found(nodes: int) -> None:
+def test_reports_minimal_failures_that_lose_quorum(nodes: int) -> None:
     """The minimal node sets are found even though the tie breaker makes node ids significant."""
     config = ClusterConfig.of(nodes, auto_tie_breaker=LOWEST)
     report = check(config, bounds=Bounds(states=1))

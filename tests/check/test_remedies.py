@@ -15,7 +15,7 @@ from .configurations import conf
 @pytest.mark.parametrize(
     ("net", "helps"), [(("host: q",), True), ((), False), (("host: q", "tls: 2"), False)]
 )
-def test_suggests_giving_device_one_vote(net: tuple[str, ...], helps: bool) -> None:
+def test_suggests_that_qdevice_should_have_one_vote(net: tuple[str, ...], helps: bool) -> None:
     """The remedy is offered only if nothing else prevents corosync-qdevice from starting."""
     config = parse_corosync_conf(
         conf(3, "device {", "model: net", "net {", "port: 5403", *net, "}", "}")

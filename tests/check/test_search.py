@@ -132,7 +132,7 @@ def test_search_steps_agree_with_cluster_model(name: str, walks: int) -> None:
 
 
 @each_config
-def test_state_search_agrees_with_safety_proofs(name: str) -> None:
+def test_search_finds_no_problem_that_is_impossible(name: str) -> None:
     """The search must not find a problem that `ruled_out` has proved impossible."""
     whole = HealthyCluster(*CONFIGS[name])
     reasons = ruled_out(whole)

@@ -153,7 +153,7 @@ def test_one_shot_commands_import_no_event_loop() -> None:
     assert [words for words in asked.split(",") if f"{words} set()" not in printed] == []
 
 
-def test_importing_cli_does_not_affect_other_apps() -> None:
+def test_import_does_not_change_click_exit_codes() -> None:
     """Our usage errors exit with 64, but those of other click programs still exit with 2."""
     assert CliRunner().invoke(app, ["cmap", "get"]).exit_code == 64
     assert CliRunner().invoke(click.Command("other"), ["--nonsense"]).exit_code == 2

@@ -46,7 +46,7 @@ def test_no_arguments_is_usage_error() -> None:
     assert run().exit_code == 64
 
 
-def test_inconclusive_search_exits_3(tmp_path: Path) -> None:
+def test_exits_3_if_time_runs_out_before_a_verdict(tmp_path: Path) -> None:
     file = write(tmp_path, conf(16, "allow_downscale: 1"))
     assert run("--seconds", "0.1", "--no-remedies", file).exit_code == 3
 
@@ -71,7 +71,9 @@ def test_qdevice_options_cause_no_warning(tmp_path: Path) -> None:
         (("votes: 1", "net {", "host: q", "tie_breaker: first", "}"), "net.tie_breaker must be"),
     ],
 )
-def test_misconfigured_device_never_votes(lines: tuple[str, ...], reason: str, tmp_path: Path) -> None:
+def test_warns_if_corosync_qdevice_would_not_start(
+    lines: tuple[str, ...], reason: str, tmp_path: Path
+) -> None:
     file = write(tmp_path, conf(2, "device {", "model: net", *lines, "}"))
     report = first_report(run("--no-remedies", "--json", file))
     assert report["device"] == "none"
@@ -85,7 +87,7 @@ def test_first_line_is_summary(tmp_path: Path) -> None:
     assert bad.startswith("survives any single failure; split brain possible: see below\n")
 
 
-def test_reported_quorum_overflows_at_256_votes(tmp_path: Path) -> None:
+def test_report_reflects_corosync_8_bit_quorum_overflow(tmp_path: Path) -> None:
     """With 600 expected votes, the quorum of 301 wraps around to 45."""
     text = conf(3).replace("nodeid: ", "quorum_votes: 200\n        nodeid: ")
     assert "Expected votes 600: quorum is 45 votes." in run("--no-remedies", write(tmp_path, text)).stdout
@@ -178,7 +180,7 @@ def test_custom_property_may_reuse_builtin_name(tmp_path: Path, monkeypatch: pyt
         ("--together FILE --site 1,2", "--site is ignored without --down"),
     ],
 )
-def test_ignored_option_prints_warning(options: str, warning: str, tmp_path: Path) -> None:
+def test_warns_about_arguments_that_have_no_effect(options: str, warning: str, tmp_path: Path) -> None:
     file = write(tmp_path, conf(3))
     result = run(*(file if word == "FILE" else word for word in options.split()), file)
     assert result.exit_code == 0
@@ -235,11 +237,11 @@ def test_report_shows_quorum_and_tie_breaker(tmp_path: Path) -> None:
     assert "else the half with node 2." in device
 
 
-def test_exits_64_if_property_module_is_missing(tmp_path: Path) -> None:
+def test_missing_python_module_is_a_usage_error(tmp_path: Path) -> None:
     assert run("--property", "nothing:here", write(tmp_path, conf(3))).exit_code == 64
 
 
-def test_vqsim_option_prints_script(tmp_path: Path) -> None:
+def test_counterexample_is_printed_as_vqsim_commands(tmp_path: Path) -> None:
     result = run("--no-remedies", "--vqsim", "split brain", write(tmp_path, conf(2, "two_node: 1")))
     typed = [line for line in result.stdout.splitlines() if not line.startswith("#")]
     assert typed == ["up 0:1", "up 0:2", "split 2:2"]
@@ -284,7 +286,7 @@ def test_parallel_output_matches_serial(tmp_path: Path) -> None:
     assert alone == shared
 
 
-def test_suggest_option_lists_node_ids_in_json() -> None:
+def test_json_suggestions_include_the_node_ids() -> None:
     result = run("--suggest", "any-node", "--nodes", "3", "--seconds", "0.1", "--json")
     assert json.loads(result.stdout)["nodes"] == [1, 2, 3]
 

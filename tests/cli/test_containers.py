@@ -108,7 +108,7 @@ def test_rootless_container_can_connect(start_daemon: StartDaemon, transport: st
     assert daemon.run([*POD, *AS_USER, "status"], env=ENVIRONMENT).returncode == 0
 
 
-def test_socket_file_does_not_need_host_network(start_daemon: StartDaemon) -> None:
+def test_container_can_connect_through_unix_socket_path(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(filesystem_sockets=True))
     address = str(daemon.socket_path("quorum")).replace("/quorum", "/{service}")
     container = [*OWN_NETWORK, *COMMAND, "status", "--address", address]

@@ -98,7 +98,7 @@ async def test_warns_of_split_brain_with_two_node() -> None:
     assert re.search(rf"^Missing: +{re.escape(said)}$", status.stdout, re.MULTILINE)
 
 
-async def test_empty_value_for_off_option_is_ignored() -> None:
+async def test_empty_name_does_not_excuse_a_missing_node() -> None:
     """An empty --off value must not match nodes that have no name."""
     nodes = tuple(NodeConfig(number, 1, "") for number in (1, 2, 3))
     async with simulated_cluster(config=ClusterConfig(nodes=nodes)) as cluster:
@@ -147,7 +147,7 @@ async def test_non_voting_device_is_warning() -> None:
         (2, 2, "; does not survive the loss of the quorum device |"),
     ],
 )
-async def test_relying_on_device_vote_is_warning(nodes: int, device_votes: int, problem: str) -> None:
+async def test_warns_if_quorum_depends_on_qdevice_vote(nodes: int, device_votes: int, problem: str) -> None:
     async with simulated_cluster(nodes=nodes, device=DeviceConfig(votes=device_votes)) as cluster:
         for node in cluster.config.nodeids:
             cluster.qdevice(node)
@@ -196,7 +196,7 @@ def test_state_is_unknown_if_daemon_is_down() -> None:
     assert (down.returncode, down.stdout) == (2, result.stdout.replace("UNKNOWN", "CRITICAL"))
 
 
-def test_frozen_daemon_gives_exit_status_unknown(start_daemon: StartDaemon) -> None:
+def test_exits_3_if_daemon_is_frozen(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(nodes=(Node(1),)))
     assert votequorum_ipc(daemon, "health").returncode == 0
     with daemon.frozen():

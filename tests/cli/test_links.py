@@ -55,7 +55,7 @@ def cut_second_link(pair: Cluster) -> None:
     pair[2].run(["ip", "address", "del", "198.51.100.2/24", "dev", "eth0"], check=True)
 
 
-def test_links_match_cfgtool_and_cmapctl(start_cluster: StartCluster) -> None:
+def test_knet_link_status_matches_corosync_tools(start_cluster: StartCluster) -> None:
     pair = start_cluster(PAIR)
     code, shown = links(pair[1], True, True)
     assert code == 0
@@ -98,7 +98,7 @@ def test_exit_status_is_2_if_a_link_is_down(
     ]
 
 
-def test_tiny_mtu_counts_as_disconnected(start_cluster: StartCluster) -> None:
+def test_link_with_unusable_mtu_is_reported_as_down(start_cluster: StartCluster) -> None:
     pair = start_cluster(PAIR)
     pair.discard()  # knet measures again only after half a minute
     one, other = (f"small netns {node.host.pid}" for node in pair)
@@ -301,7 +301,7 @@ def wait_for_second_link(daemon: Daemon, until: Callable[[Line, Line], bool]) ->
 
 
 @pytest.mark.thorough
-def test_link_faults_are_reported_accurately(start_cluster: StartCluster, tmp_path: Path) -> None:
+def test_slow_lossy_and_flapping_links_are_reported(start_cluster: StartCluster, tmp_path: Path) -> None:
     """The link is delayed, then lossy, then flapping."""
     pair = start_cluster(UNEQUAL)
     node, labels = pair[1], {"node_id": "2", "node": "node2", "link": "1"}

@@ -62,7 +62,7 @@ def results_while_undecided(cluster: Cluster) -> dict[str, Result] | None:
     return results
 
 
-def test_commands_report_undecided_quorum(
+def test_commands_report_that_nodes_are_synchronizing(
     start_cluster: StartCluster,
 ) -> None:
     """If two of three nodes cannot reach each other, every command reports that promptly."""

@@ -80,7 +80,9 @@ def test_command_stops_if_wrapper_dies_or_hangs(
 
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "stopped"])
-def test_command_ends_if_supervisor_fails(cluster: SimulatedClusterProxy, number: signal.Signals) -> None:
+def test_child_is_killed_if_its_supervisor_dies(
+    cluster: SimulatedClusterProxy, number: signal.Signals
+) -> None:
     options = ["--stop-within", "1", "--cleanup", "echo cleaned"]
     with Run(cluster.address(1), *options, "--", "sh", "-c", IGNORES_SIGTERM) as run:
         run.expect_stdout("child")

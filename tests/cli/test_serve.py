@@ -146,7 +146,7 @@ def test_clients_see_failures_injected_via_stdin(served: Served, prefix: str) ->
     assert run_cli("status", "--address", f"@{prefix}-{{service}}").returncode == 1
 
 
-def test_qdevice_command_toggles_device(tmp_path: Path, prefix: str) -> None:
+def test_console_can_start_and_stop_a_quorum_device(tmp_path: Path, prefix: str) -> None:
     conf = tmp_path / "corosync.conf"
     text = CONF.replace("wait_for_all: 1", "device {\n model: net\n votes: 2\n }")
     conf.write_text(text)
@@ -162,7 +162,7 @@ def test_qdevice_command_toggles_device(tmp_path: Path, prefix: str) -> None:
         assert "node 7 is down" in served.run_invalid_command("qdevice on 7")
 
 
-def test_qdevice_on_command_needs_a_device_model(served: Served) -> None:
+def test_console_rejects_qdevice_if_none_is_configured(served: Served) -> None:
     for _ in range(2):
         assert "node 1: quorum.device.model is not set" in served.run_invalid_command("qdevice on 1")
     assert quorate(served.run_command("show")) == [True, True, True]
@@ -177,7 +177,7 @@ def test_warns_if_device_has_too_many_votes(tmp_path: Path, prefix: str, votes: 
         assert served.errors() == ("" if alone else f"{warning}; {advice}\n")
 
 
-async def test_removed_device_can_be_enabled_again(tmp_path: Path, prefix: str) -> None:
+async def test_console_can_restart_an_unregistered_qdevice(tmp_path: Path, prefix: str) -> None:
     conf = tmp_path / "corosync.conf"
     conf.write_text(CONF.replace("wait_for_all: 1", "device {\n model: net\n votes: 2\n }"))
     with Served(tmp_path, "--prefix", prefix, "--config", str(conf)) as served:
@@ -331,7 +331,7 @@ def test_prompt_has_tab_completion_and_history(tmp_path: Path, prefix: str) -> N
         (["heal"], set[str]()),
     ],
 )
-async def test_tab_completion_depends_on_earlier_words(before: list[str], words: set[str]) -> None:
+async def test_console_completes_commands_and_arguments(before: list[str], words: set[str]) -> None:
     async with simulated_cluster(nodes=3) as cluster:
         found = Console(cluster).completions(before)
     assert words <= {*found}

@@ -59,7 +59,7 @@ def test_failure_tolerance_is_reported(cluster3: Cluster) -> None:
     assert margin == {"nodes": 1, "fatal": [2, 3], "alone": [], "device": None}
 
 
-def test_tie_breaker_is_single_point_of_failure(start_cluster: StartCluster) -> None:
+def test_status_reports_that_tie_breaker_is_critical(start_cluster: StartCluster) -> None:
     options: dict[str, str | int] = {"auto_tie_breaker": 1, "auto_tie_breaker_node": "2 1"}
     cluster = start_cluster(Config(nodes=(Node(1), Node(2)), quorum=options))
     assert status(cluster[1])["margin"]["alone"] == [2]
@@ -96,7 +96,7 @@ def test_quorum_flags_match_quorumtool(
     assert set(status(daemon)["votequorum"]["flags"]) == flags
 
 
-def test_suggested_command_cancels_wait_for_all(start_daemon: StartDaemon) -> None:
+def test_status_explains_how_to_override_wait_for_all(start_daemon: StartDaemon) -> None:
     nodes = (Node(1, votes=3), Node(2, address="192.0.2.2"))
     daemon = start_daemon(Config(nodes=nodes, quorum={"wait_for_all": 1}))
     remedy = re.search(r"votequorum-ipc (cmap set .*)", status(daemon)["reason"])
@@ -273,7 +273,7 @@ def test_slow_dns_lookup_affects_only_one_node(monkeypatch: pytest.MonkeyPatch) 
 
 
 @pytest.mark.parametrize("address", ["@{service}", "@votequorum", "@quorum", "@cfg"])
-def test_address_option_accepts_any_service_name(shm_daemon: Daemon, address: str) -> None:
+def test_status_is_the_same_with_an_explicit_address(shm_daemon: Daemon, address: str) -> None:
     # On a busy machine, the statistics can change between runs, and `status` may not wait long enough for the
     # links.
     moving = {"time": None, "totem": None, "scheduling_misses": None}

@@ -335,7 +335,7 @@ def test_can_trace_daemon_with_only_one_service(tmp_path, monkeypatch):
             assert tracing.end() == 0
 
 
-def test_output_file_is_kept_if_daemon_is_down(host, tmp_path):
+def test_existing_file_is_not_overwritten_on_error(host, tmp_path):
     kept = tmp_path / "kept"
     kept.write_text("before")
     result = on_host(host, "trace", "--write", str(kept))

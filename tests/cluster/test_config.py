@@ -68,7 +68,7 @@ DISABLED = {"tie_breaker": TieBreaker.NONE}
         (ClusterConfig.of(2, two_node=True, device=DeviceConfig(model="")), {"has_device": False}),
     ],
 )
-def test_quorum_options_can_override_each_other(config: ClusterConfig, rules: dict[str, object]) -> None:
+def test_effective_quorum_settings_are_computed(config: ClusterConfig, rules: dict[str, object]) -> None:
     """An option can enable, disable or supply a default for another setting."""
     effective = effective_rules(config)
     assert {name: getattr(effective, name) for name in rules} == rules

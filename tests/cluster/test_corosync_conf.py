@@ -111,7 +111,7 @@ def test_device_algorithm_is_parsed() -> None:
     assert parse_corosync_conf(CONF).device_algorithm is None
 
 
-def test_parsing_is_linear_in_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_parse_time_is_linear_in_number_of_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
     parse = Mock(wraps=totem.parse_address)
     monkeypatch.setattr(totem, "parse_address", parse)
     nodes = "".join(f"node {{\nnodeid: {n}\nring0_addr: 192.0.2.{n}\n}}\n" for n in range(1, 101))

@@ -87,7 +87,7 @@ def test_long_partition_forms_new_ring():
     assert (cluster.node(1).ring_id.seq, cluster.node(1).members) == (before.seq + 4, (1, 2, 3))
 
 
-def test_setvotes_is_delayed_by_unnoticed_crash():
+def test_multicast_is_delayed_until_crash_is_detected():
     """While a dead node is still a member, a multicast does not reach the other nodes."""
     cluster = three()
     cluster.kill(3)
@@ -128,7 +128,7 @@ def test_resumed_node_reports_stale_quorum():
     assert quorate(cluster) == {2, 3}
 
 
-def test_device_expires_during_long_node_pause():
+def test_qdevice_times_out_while_its_node_is_frozen():
     cluster = three(detection_delay=False, device=DeviceConfig(votes=1))
     live_device(cluster, 1)
     cluster.pause(1)

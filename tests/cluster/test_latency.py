@@ -57,7 +57,7 @@ def test_setvotes_reaches_peers_after_a_delay() -> None:
     assert (info(cluster, 1, 2).node_votes, info(cluster, 2, 2).node_votes) == (2, 2)
 
 
-def test_qdevice_registers_even_if_client_leaves() -> None:
+def test_client_disconnect_does_not_abort_registration() -> None:
     """The registration still takes effect, and no response is sent."""
     cluster = started(DEVICE, Latency(seed=1))
     conn = client(cluster)
@@ -67,7 +67,7 @@ def test_qdevice_registers_even_if_client_leaves() -> None:
     assert info(cluster, 1).qdevice_name == "one"
 
 
-def test_random_seed_decides_which_node_wins_race() -> None:
+def test_concurrent_qdevice_registrations_have_one_winner() -> None:
     """Two nodes register devices with different names concurrently; all nodes agree on one."""
 
     def winner(seed: int) -> str:
@@ -104,7 +104,7 @@ def test_node_rejoins_if_restarted_during_shutdown() -> None:
     assert info(cluster, 1, 3).node_state == NodeState.MEMBER
 
 
-def test_quorum_loss_waits_for_membership_sync() -> None:
+def test_node_stays_quorate_until_sync_completes() -> None:
     """Synchronization ends only when the delayed multicasts have been delivered."""
     cluster = started(ClusterConfig.of(3), Latency(seed=1))
     cluster.partition({1}, {2, 3})
@@ -115,7 +115,7 @@ def test_quorum_loss_waits_for_membership_sync() -> None:
     assert not cluster.node(1).quorate
 
 
-def test_nodes_agree_on_votes_if_sender_crashes() -> None:
+def test_survivors_agree_on_votes_after_a_node_crashes() -> None:
     """If only some survivors got a dead node's message, their databases would differ permanently."""
     seen = set()
     for seed in range(30):

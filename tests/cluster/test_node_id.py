@@ -22,5 +22,5 @@ from votequorum_ipc.wire import cpg, votequorum
     ],
     ids=lambda value: type(value).__name__,
 )
-def test_node_id_is_alias_for_nodeid(value):
+def test_node_id_attribute_has_two_spellings(value):
     assert value.node_id == value.nodeid == 7

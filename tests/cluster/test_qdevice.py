@@ -91,7 +91,7 @@ def test_device_name_length_limit() -> None:
     assert error(cluster, 1, QdeviceRegister("n" * 254)) is CsErrorCode.OK
 
 
-def test_poll_adds_vote_on_own_node_only() -> None:
+def test_qdevice_vote_counts_only_where_it_is_cast() -> None:
     cluster = pair()
     live_device(cluster, 1)
     flags = info(cluster, 1).flags
@@ -190,7 +190,7 @@ def test_unregister_clears_vote_and_name() -> None:
     assert cluster.next_deadline() is None
 
 
-def test_getinfo_names_device_registered_on_other_node() -> None:
+def test_name_is_kept_until_all_nodes_unregister() -> None:
     """The device name is kept because the other node still has the device registered."""
     cluster = pair()
     register(cluster, 1)
@@ -206,7 +206,7 @@ def test_new_device_name_reaches_all_nodes() -> None:
     assert {info(cluster, nodeid).qdevice_name for nodeid in (1, 2)} == {"new"}
 
 
-def test_device_outlives_its_connection() -> None:
+def test_qdevice_stays_alive_after_client_disconnects() -> None:
     cluster = pair()
     conn = live_device(cluster, 1)
     cluster.disconnect(conn)
@@ -277,7 +277,7 @@ def test_slow_device_delays_events_on_other_nodes() -> None:
     assert [type(event) for event in done] == [QuorumNotification]
 
 
-def test_device_is_dead_after_sync_timeout() -> None:
+def test_qdevice_that_does_not_poll_times_out_in_sync() -> None:
     cluster = pair()
     live_device(cluster, 1)
     cluster.kill(2)
@@ -352,17 +352,17 @@ def device_votes(cluster: Cluster) -> list[int]:
     return [info(cluster, nodeid).qdevice_votes for nodeid in cluster.nodes]
 
 
-def test_qdevice_vote_increase_survives_rejoin() -> None:
+def test_higher_qdevice_votes_win_when_partitions_merge() -> None:
     """When a partition heals, the rejoining node adopts the higher number of device votes."""
     assert device_votes(split_and_set(1, to=2)) == [2, 2, 2, 2, 2]
 
 
-def test_rejoin_undoes_lowering_of_device_votes() -> None:
+def test_quorate_node_does_not_accept_fewer_qdevice_votes() -> None:
     """Node 3 speaks first, so node 1 is quorate when its own message arrives."""
     assert device_votes(split_and_set(2, to=1)) == [2, 2, 2, 2, 2]
 
 
-def test_node_can_learn_lower_qdevice_votes_on_rejoin() -> None:
+def test_only_inquorate_node_accepts_fewer_qdevice_votes() -> None:
     """The device's votes decrease only on an inquorate node that hears from a quorate node.
 
     Node 1 announces the old, higher votes, and quorate nodes always accept an increase.

@@ -62,7 +62,7 @@ def test_disabling_two_node_clears_wait_for_all() -> None:
     assert value(cluster, "wait_for_all_status") == 0
 
 
-def test_disabled_device_can_still_unregister() -> None:
+def test_qdevice_can_unregister_after_reload_disables_it() -> None:
     """After a reload disables the device, `qdevice_master_wins` is refused."""
     cluster = cluster_of(2, device=DeviceConfig(votes=1))
     live_device(cluster, 1)
@@ -71,7 +71,7 @@ def test_disabled_device_can_still_unregister() -> None:
     assert error(cluster, 1, QdeviceUnregister(DEVICE)) is CsErrorCode.OK
 
 
-def test_device_can_be_registered_again() -> None:
+def test_qdevice_can_register_again_after_unregistering() -> None:
     cluster = cluster_of(2, device=DeviceConfig(votes=1))
     for _ in range(2):
         register(cluster, 1)
@@ -84,7 +84,7 @@ def test_setvotes_is_allowed_with_two_node() -> None:
     assert (info(cluster, 1, of=2).node_votes, info(cluster, 1).total_votes) == (2, 3)
 
 
-def test_response_arrives_if_other_client_leaves() -> None:
+def test_disconnect_during_sync_does_not_affect_others() -> None:
     """Responses that are deferred during synchronization still reach the remaining client."""
     cluster = cluster_of(2, device=DeviceConfig(votes=1))
     device = live_device(cluster, 1)

@@ -190,7 +190,7 @@ def test_trackstart_events_precede_its_response(flags: TrackFlags) -> None:
     ]
 
 
-def test_track_changes_only_sends_no_initial_event() -> None:
+def test_trackstart_can_omit_the_initial_event() -> None:
     cluster = cluster_of(1)
     conn = cluster.connect(1, ServiceKind.VOTEQUORUM)
     request = TrackStart(TrackFlags.CHANGES_ONLY, 7)
@@ -241,7 +241,7 @@ def test_node_list_is_in_corosync_insertion_order() -> None:
     assert [node.nodeid for node in cluster.node(4).votequorum.db.states()] == [1, 2, 3, 4]
 
 
-def test_newest_tracker_is_notified_first() -> None:
+def test_clients_are_notified_in_reverse_order() -> None:
     cluster = cluster_of(2)
     first, second = tracker(cluster, 1), tracker(cluster, 1)
     assert [conn for conn, _ in cluster.kill(2)] == [second, first, second, first]
@@ -390,7 +390,7 @@ def test_no_events_after_disconnect() -> None:
 # -- rings -----------------------------------------------------------------------------------------------
 
 
-def test_new_node_starts_with_ring_id_seq_5() -> None:
+def test_first_ring_id_has_sequence_number_5() -> None:
     """The first ring id has the node's own id and the sequence number 5."""
     cluster = Cluster(ClusterConfig.of(3))
     cluster.up(2)
@@ -459,7 +459,7 @@ def test_clock_cannot_go_backwards() -> None:
         cluster_of(1).advance(-1)
 
 
-def test_simulated_clock_advances_exactly() -> None:
+def test_simulated_clock_has_no_rounding_errors() -> None:
     """Ten steps of 0.1 seconds add up to exactly one second, without a rounding error."""
     cluster = cluster_of(1)
     for _ in range(10):

@@ -375,7 +375,7 @@ async def test_concurrent_clusters_are_independent(transport: TransportName) -> 
     assert votes == [2, 3, 4, 2, 2, 4, 2, 3, 4, 2]
 
 
-async def test_simulator_does_not_raise_exception_group(transport: TransportName) -> None:
+async def test_user_exception_is_not_wrapped_in_a_group(transport: TransportName) -> None:
     with pytest.raises(ZeroDivisionError):
         async with simulated_cluster(2, transport=transport):
             raise ZeroDivisionError

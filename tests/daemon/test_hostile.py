@@ -472,7 +472,7 @@ async def _send_all(service: str, transport: TransportName, sent: list[bytes]) -
     data=st.binary(max_size=200),
     way=st.sampled_from(["request", "response", "event"]),
 )
-def test_corrupt_ring_buffer_spares_other_clients(
+def test_corrupt_shm_does_not_affect_other_clients(
     header: list[tuple[int, int]], fields: dict[str, int], data: bytes, way: str
 ) -> None:
     trio.run(_corrupt_rings, header, fields, data, way)
@@ -529,7 +529,7 @@ def unread(sock: socket.socket) -> int:
     return int(struct.unpack("i", fcntl.ioctl(sock, termios.TIOCOUTQ, bytes(4)))[0])
 
 
-async def test_server_tolerates_late_wakeup_from_client(hostile: HostileClient) -> None:
+async def test_server_tolerates_request_that_is_announced_late(hostile: HostileClient) -> None:
     """The server handles both requests on the first notification byte, so the second byte arrives late."""
     ring = Ring.open(hostile.response.request, hostile.response.max_msg_size)
     assert ring.write(GETINFO)

@@ -46,7 +46,7 @@ async def test_device_can_be_restarted_with_its_node() -> None:
         assert (await votequorum.getinfo()).total_votes == 3
 
 
-async def test_device_requires_configuration() -> None:
+async def test_unconfigured_quorum_device_is_rejected() -> None:
     async with simulated_cluster(2) as cluster:
         with pytest.raises(Access, match="model is not set"):
             cluster.qdevice(1)

@@ -356,7 +356,7 @@ def connections_files() -> set[Path]:
     return set(Path("/dev/shm").glob(f"qb-{os.getpid()}-*/*"))
 
 
-async def test_duplicated_fd_does_not_prevent_disconnect(echo: Echo) -> None:
+async def test_client_is_disconnected_even_if_socket_was_duped(echo: Echo) -> None:
     """This can happen if C code forks, because the child then keeps its copy of the socket."""
     async with await connect("echo", address=ADDRESS) as connection:
         with echo.clients[0]._setup.dup(), trio.fail_after(DEADLINE):

@@ -148,7 +148,7 @@ def test_xxd_with_collapsed_spaces_is_parsed(data):
     assert [found.data for found in pasted(collapsed(xxd(data)))] == [data]
 
 
-def test_hex_parser_skips_times_and_mac_addresses():
+def test_timestamps_and_mac_addresses_are_not_decoded():
     text = f"12:30:00\n02:42:ac:11:00:02\n{SETVOTES.hex(':')}\n"
     assert [found.data for found in pasted(text)] == [SETVOTES]
 
@@ -253,7 +253,7 @@ def test_consecutive_dumps_are_parsed_separately():
     assert [found.data for found in pasted(HEXDUMP + HEXDUMP)] == [REQUEST, REQUEST]
 
 
-def test_hexdump_cannot_expand_to_a_huge_size():
+def test_repeated_hexdump_lines_have_a_size_limit():
     """A `*` line repeats the previous line up to the next offset, but only within `MAX_BYTES`."""
     found = pasted("00000000  01 02 03 04 05 06 07 08\n*\nffffffffff  01 02\n")
     assert sum(len(each.data) for each in found) < MAX_BYTES

@@ -142,7 +142,7 @@ def test_mypy_on_examples(programs: Path) -> None:
     assert sorted((name, int(line)) for name, line in found) == EXPECTED_ERRORS, done.stdout + done.stderr
 
 
-def test_pyright_on_examples(programs: Path) -> None:
+def test_examples_pass_type_check_with_pyright(programs: Path) -> None:
     """pyright must accept the examples and report each deliberate mistake."""
     command = shutil.which("pyright") or shutil.which("basedpyright")
     if command is None:

@@ -50,12 +50,12 @@ def test_pytest_output_matches_page(tmp_path):
         assert " ".join(line.removeprefix("E").split()) in output
 
 
-def test_corrected_example_has_one_leader():
+def test_fixed_leader_election_tolerates_a_hung_node():
     """Replay the counterexample in which node 1 hangs."""
     assert leaders_under(NAIVE + FIX, [("pause", 1)]) == {1}
 
 
-def test_example_needs_delay_to_avoid_two_leaders():
+def test_leader_election_is_unsafe_without_a_delay():
     """Detecting a hang is not enough: two leaders remain if the majority restarts."""
     majority_restarts = [("partition", (1,)), ("kill", 2), ("kill", 3), ("up", 2), ("up", 3)]
     without_hold_off = FIX.replace("> hold_off", "> 0")
@@ -64,7 +64,7 @@ def test_example_needs_delay_to_avoid_two_leaders():
 
 
 @pytest.mark.thorough
-def test_corrected_example_passes_property_test():
+def test_fixed_leader_election_passes_property_test():
     load(seeded(NAIVE) + FIX)["test_at_most_one_leader"]()
 
 
@@ -90,5 +90,5 @@ def test_asyncio_example_finds_injected_bug():
 
 
 @pytest.mark.thorough
-def test_asyncio_example_passes():
+def test_documented_asyncio_example_succeeds():
     load(seeded(ASYNCIO))["test_writes_need_quorum"]()

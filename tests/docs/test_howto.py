@@ -243,7 +243,7 @@ def test_leader_election_example(served: Served) -> None:
         assert second.readline() == "I lead\n"
 
 
-def test_cpg_example_shares_value_with_new_members(served: Served) -> None:
+def test_cpg_example_sends_state_to_joining_members(served: Served) -> None:
     """Members that join later must receive the current value."""
     share = re.findall(r"```python\n(.*?)```", (HOWTO / "groups.md").read_text(), re.DOTALL)[1]
     with contextlib.ExitStack() as stack:

@@ -55,7 +55,7 @@ def test_device_example_exits_1_without_corosync(host: Host) -> None:
     assert result.stderr.startswith("the device cannot vote: corosync is not running here")
 
 
-def test_connect_error_suggests_starting_a_daemon(host: Host) -> None:
+def test_first_example_explains_that_corosync_is_down(host: Host) -> None:
     program = "from votequorum_ipc.blocking import Votequorum; Votequorum.initialize()"
     assert re.search("systemctl start corosync|votequorum-ipc serve", run_python(host, program).stderr)
 

@@ -52,7 +52,7 @@ def test_public_names_documented(module: str) -> None:
     assert names - DOCUMENTED == set()
 
 
-def test_site_omits_unreported_upstream_bugs() -> None:
+def test_unpublished_security_findings_are_not_on_site() -> None:
     """They describe bugs in corosync and libqb that have not been reported upstream."""
     from sphinx.util.matching import get_matching_files
     from sphinx.util.tags import Tags

@@ -37,7 +37,7 @@ def test_classes_in_cases_module_are_documented() -> None:
     assert names - documented == set()
 
 
-def test_examples_do_not_shadow_pathlib_path() -> None:
+def test_example_imports_do_not_collide_with_pathlib() -> None:
     page = (ROOT / "docs" / "howto" / "fuzz-your-own.md").read_text()
     names: dict[str, Any] = {"Path": Path}
     exec("\n".join(re.findall(r"^from .*", page, re.M)), names)

@@ -71,7 +71,7 @@ def test_guided_fuzzing_starts_with_corpus(tmp_path: Path) -> None:
     assert tried == [b"first"]
 
 
-def test_guided_fuzzing_needs_instrumented_daemon(tmp_path: Path) -> None:
+def test_coverage_guided_mode_needs_instrumented_build(tmp_path: Path) -> None:
     with pytest.raises(NoCoverage, match="set COROSYNC to an instrumented daemon"):
         fuzz(
             Target("plain", "", st.none(), lambda: contextlib.nullcontext(SimpleNamespace(check=print))),

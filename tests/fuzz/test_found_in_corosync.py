@@ -105,7 +105,7 @@ def test_bad_cmap_length_exposes_daemon_heap(
     assert len(answer.value) == length
 
 
-def test_crash_report_includes_earlier_steps(
+def test_report_includes_all_inputs_that_led_to_crash(
     start_daemon: StartDaemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A failure that depends on earlier cases must be reported with their steps."""
@@ -149,7 +149,7 @@ print(attack("@{service}", truncated_file.STEPS, patience=30))
     ids=["listed in uidgid", "not listed"],
 )
 @pytest.mark.real_root
-def test_crashing_corosync_requires_ipc_access(
+def test_unauthorized_user_cannot_crash_corosync(
     start_daemon: StartDaemon, uids: tuple[int, ...], seen: str
 ) -> None:
     daemon = start_daemon(Config(uids=uids))

@@ -234,7 +234,7 @@ def test_decode_time_is_linear(layout: Layout) -> None:
 
 
 @of_any_length
-def test_decoding_memory_is_linear_in_message_size(layout: Layout) -> None:
+def test_decoder_uses_memory_linear_in_message_size(layout: Layout) -> None:
     held = {size: peak_memory(layout, message(layout, size)) for size in (30, 60, 120)}
     assert held[120] - held[60] <= 2 * (held[60] - held[30]) + 100
 

@@ -154,7 +154,7 @@ def test_fuzzing_continues_after_failure(tmp_path: Path) -> None:
     assert text.startswith("# from now on 1000 is known\n")
 
 
-def test_replay_does_not_skip_known_failures(tmp_path: Path) -> None:
+def test_stored_failure_replays_even_if_bug_is_known(tmp_path: Path) -> None:
     report = fuzz(target(Learning), minutes=1, cases=100, directory=tmp_path)
     session = Learning()
     session.known.update(range(10_001))
@@ -198,7 +198,7 @@ def test_known_failures_are_loaded_from_file(tmp_path: Path) -> None:
     assert session.unknown_part(case) != case
 
 
-def test_two_client_fuzzer_skips_known_bugs(tmp_path: Path) -> None:
+def test_concurrent_fuzzing_avoids_known_corosync_bugs(tmp_path: Path) -> None:
     connect = Connect(0, "votequorum")
     ask, stop = (Send(0, b"", about=f"votequorum {name} request") for name in ("getinfo", "trackstop"))
     (tmp_path / FILE).write_text(json.dumps([[ask.about, stop.about]]))
@@ -292,7 +292,7 @@ def unraisable(monkeypatch: pytest.MonkeyPatch) -> list[type[BaseException]]:
 
 
 @pytest.mark.parametrize("expected", [clock.OutOfTime, clock.Hangs])
-def test_timeout_during_finalizer_is_not_lost(expected, unraisable) -> None:
+def test_time_limit_is_enforced_inside_a_destructor(expected, unraisable) -> None:
     """The alarm can also fire in a garbage collector callback, such as the one that hypothesis installs."""
     deadline = clock.Deadline()
 
@@ -311,7 +311,7 @@ def test_timeout_during_finalizer_is_not_lost(expected, unraisable) -> None:
         run_case()
 
 
-def test_time_limit_does_not_hide_errors_in_del(unraisable) -> None:
+def test_exceptions_in_destructors_are_still_reported(unraisable) -> None:
     """The deadline suppresses only its own alarm in `__del__`, not other exceptions."""
     with clock.Deadline().enforced():
         Finalizer(lambda: 1 / 0)
@@ -364,7 +364,7 @@ def test_input_that_kills_the_fuzzer_is_saved(tmp_path: Path) -> None:
     assert int(text.rpartition("CASE = ")[2]) >= 1000
 
 
-def test_concurrent_fuzz_run_causes_no_failure(tmp_path: Path) -> None:
+def test_parallel_fuzzer_is_not_mistaken_for_a_crash(tmp_path: Path) -> None:
     """The in-progress file of another fuzz run only counts as a crash once that process has exited."""
     directory = tmp_path / "numbers"
     directory.mkdir()

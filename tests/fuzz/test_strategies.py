@@ -117,7 +117,7 @@ def fails_to_decode(case: AlmostValid) -> bool:
 
 
 @pytest.mark.parametrize("beginning", range(4))
-def test_invalid_frame_shrinks_to_one_field(beginning: int) -> None:
+def test_invalid_frame_shrinks_to_a_minimal_example(beginning: int) -> None:
     # Pretend that a decoder fails whenever the size field is wrong. Everything else should shrink away.
     case = shrunk(almost_valid(), lambda case: case.lie is Lie.SIZE and fails_to_decode(case), beginning)
     assert repr(case) == (
@@ -156,7 +156,7 @@ def test_messages_can_be_filtered_by_service(services: tuple[str, ...], kind: Ki
     assert {(service.name, layout) for service, layout in selected} == expected
 
 
-def test_select_by_message_name() -> None:
+def test_messages_to_generate_can_be_selected_by_name() -> None:
     assert {str(layout) for _, layout in layouts(messages=["getinfo response"])} == {"getinfo response"}
 
 
@@ -208,7 +208,7 @@ def test_frames_convert_to_bytes(message: Frame | AlmostValid | bytes) -> None:
 
 @given(ring_lies() | ring_cuts() | control_lies())
 @some
-def test_corrupt_shm_values_fit_in_32_bits(lie: Any) -> None:
+def test_generated_shm_corruptions_fit_in_32_bits(lie: Any) -> None:
     assert -(1 << 31) <= lie.value < 1 << 32
 
 
@@ -223,7 +223,7 @@ def test_ring_buffer_strategy_shrinks_well() -> None:
     assert large == [script.steps[-1]]
 
 
-def test_generated_payload_has_no_repeating_pattern() -> None:
+def test_generated_test_data_is_not_repetitive() -> None:
     data = Write(size=4096, fill=7).data
     words = [data[index : index + 4] for index in range(0, len(data), 4)]
     assert len(set(words)) == len(words)
@@ -276,7 +276,7 @@ def test_client_steps_can_be_limited_to_valid_ones(steps: tuple[Step, ...]) -> N
 
 @given(server_scripts(damage=False))
 @many
-def test_damage_false_generates_intact_messages(script: ServerScript) -> None:
+def test_fuzz_server_can_be_limited_to_intact_messages(script: ServerScript) -> None:
     """With `damage=False`, messages have the right size and are not late, repeated or reordered."""
     assert (script.paths, script.cut) == (ServerScript().paths, None)
     for action in script.actions:
@@ -296,7 +296,7 @@ def test_fuzzer_excludes_cfg_killnode_request() -> None:
     assert without_excluded((Connect(0, "cmap"), kill)) == (Connect(0, "cmap"), kill)
 
 
-def test_steps_that_hit_known_bugs_are_removed() -> None:
+def test_known_corosync_crashes_are_not_triggered_again() -> None:
     """The step that completes a known combination of features is removed."""
     steps: tuple[Step, ...] = (
         Connect(0, "votequorum"),

@@ -108,7 +108,7 @@ def test_correct_server_passes(c_server, transport):
     check()
 
 
-def test_server_check_allows_odd_sized_request(c_server):
+def test_unaligned_request_is_not_a_false_positive(c_server):
     """libqb itself misaligns a request that follows one with an odd size."""
     odd_size = Send(0, GETINFO.data + bytes(4))
     check_server(command(c_server, "shm", "none"), ADDRESS, (CONNECT, odd_size, GETINFO))
@@ -155,7 +155,7 @@ def test_buggy_client_fails_and_fixed_one_passes(c_client, private_network, tran
 
 
 @both_transports
-def test_check_client_accepts_a_correct_c_client(c_client, private_network, transport):
+def test_correct_c_client_passes_the_fuzz_check(c_client, private_network, transport):
     @few
     @given(server_scripts(transport, services=["votequorum"], damage=False))
     def check(script):

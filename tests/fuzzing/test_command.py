@@ -36,7 +36,7 @@ def test_raises_if_server_exits_at_startup() -> None:
         pass
 
 
-def test_starting_server_on_used_address_raises() -> None:
+def test_raises_if_address_is_already_in_use() -> None:
     with (
         serving(program(""), f"@{NAME}"),
         pytest.raises(RuntimeError, match=f"another server is already listening at @{NAME}"),
@@ -73,7 +73,7 @@ def test_server_ignoring_sigterm_is_killed(monkeypatch: pytest.MonkeyPatch) -> N
 
 
 @pytest.mark.parametrize("services", [None, [ServiceMessages("shop")]])
-def test_server_under_test_can_use_any_service_name(services) -> None:
+def test_fuzzed_server_may_have_any_socket_name(services) -> None:
     source = LISTEN.replace(NAME, f"{NAME}-shop") + WAIT
     with (
         serving([sys.executable, "-IS", "-c", source], f"@{NAME}-{{service}}", services=services),

@@ -178,7 +178,7 @@ def sent(steps):
         (0, -22, "refused: the probe failed with error -22"),
     ],
 )
-def test_server_is_unhealthy_if_it_returns_an_error(success_code, error, expected):
+def test_health_check_fails_on_an_error_response(success_code, error, expected):
     """The response to the probe request must have the success code that the service declares."""
     store = store_with(
         probe=lambda m: m.ping.encode(),
@@ -190,7 +190,7 @@ def test_server_is_unhealthy_if_it_returns_an_error(success_code, error, expecte
         assert re.match(expected, attack(address, steps, patience=30))
 
 
-def test_fuzzer_reuses_recording_of_custom_service():
+def test_recorded_traffic_can_be_used_as_a_fuzz_seed():
     """A recorded step names its service by a string, which must resolve to the declaration."""
     recorded = (Connect(0, "shop"), Send(0, STOP.encode(), about="recorded"))
     strategy = attacks(services=[shop], conversations=[recorded], damage=False)
@@ -199,7 +199,7 @@ def test_fuzzer_reuses_recording_of_custom_service():
     assert dataclasses.replace(steps[0], service="cmap").declaration is None
 
 
-def test_custom_quorum_service_gets_health_check():
+def test_redeclared_builtin_service_keeps_health_check():
     """A custom declaration named "quorum" still gets the health check of the built-in service."""
     mine = wire.ServiceMessages("quorum")
     failure = Reply(Frame("quorum", "getquorate response", {"error": 12, "quorate": 0}))
@@ -207,7 +207,7 @@ def test_custom_quorum_service_gets_health_check():
         assert attack(address, (Connect(0, mine),), patience=30).startswith("refused: ")
 
 
-def test_custom_service_is_printed_as_a_variable():
+def test_counterexample_is_printed_as_valid_python():
     """A custom service is printed as a variable name, and a built-in service as a string."""
     step = eval(pretty(Connect(0, shop)), vars(cases) | {"shop": shop})
     assert (step.service, step.declaration) == ("shop", shop)

@@ -51,7 +51,7 @@ def test_client_succeeds_without_faults(client, transport):
     assert {"name simulated", "quorate 1", "nodes 3", "members 1", "delivered hello"} <= set(lines)
 
 
-def test_fault_can_replace_a_cmap_string(client):
+def test_injected_fault_can_change_a_cmap_value(client):
     """`cmap_get_string` makes two calls that must agree, and relies on the terminator."""
     fault = Fault("cmap", "get response", {"type": 11, "value": b"x" * 65})
     assert "name " + "x" * 64 in output(client, fault)
@@ -84,7 +84,7 @@ def test_injected_event_reaches_client(client):
     assert "nodes 17" in output(client, Fault("votequorum", "connection response", emit))
 
 
-def test_modified_responses_are_recorded(client):
+def test_result_lists_the_responses_that_were_sent(client):
     fault = Fault("quorum", "getquorate response", {"error": 6}, times=None)
     run = check_client(client, ServerScript(healthy=True, faults=(fault,)))
     responses = [frame.fields for frame in run.sent if frame.message == "getquorate response"]
@@ -134,7 +134,7 @@ async def list_twice(*faults):
             return await connection.request_all([LIST.encode(id=7, key="k"), LIST.encode(id=8, key="l")])
 
 
-async def test_custom_service_responses_are_well_formed():
+async def test_fault_can_be_injected_into_a_custom_service():
     responses = await list_twice(Fault("store", "list response", {"items": [5] * 200}, skip=1))
     assert [tuple(LISTED.decode(data)) for data in responses] == [
         (7, 0, "k", 1, [1]),

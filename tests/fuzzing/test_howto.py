@@ -64,7 +64,7 @@ def shm_directory():
         yield directory
 
 
-def test_guide_finds_server_differing_from_corosync(shm_directory):
+def test_differential_test_example_detects_a_mismatch(shm_directory):
     """The guide's calls give different results on the example server and on corosync."""
     name = f"own-{os.getpid()}"
     names = dict(vars(cases))

@@ -25,7 +25,7 @@ def test_pcap_file_is_converted_to_fuzz_steps() -> None:
     assert steps[1].about == "votequorum trackstart request"
 
 
-def test_server_still_responds_after_replay() -> None:
+def test_recorded_traffic_can_be_replayed_to_simulator() -> None:
     with simulated_cluster_in_thread(1) as cluster:
         assert {attack(cluster.address(1), steps, patience=30) for steps in TOOL} == {"served"}
 

@@ -162,14 +162,14 @@ def test_unprivileged_user_needs_uidgid(
     assert "Quorate" in listed.run(show, uid=NOBODY, gid=NOBODY, check=True).stdout
 
 
-def test_corosync_can_start_with_socket_files(start_daemon: StartDaemon) -> None:
+def test_daemon_can_use_filesystem_unix_sockets(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(filesystem_sockets=True))
     assert daemon.socket_path("votequorum").is_socket()
     assert daemon.handshake("votequorum") == 0
     daemon.run(["corosync-quorumtool", "-s"], check=True)
 
 
-def test_stop_removes_shm_files(start_daemon: StartDaemon) -> None:
+def test_stopping_daemon_removes_its_shm_files(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config())
     pid = daemon.pid
     daemon.stop()
@@ -298,7 +298,7 @@ def left_by(daemons: list[int]) -> list[Path]:
     return [path for pid in daemons for path in leftovers.SHARED_MEMORY.glob(f"*[-.]{pid}[-.]*")]
 
 
-def test_files_are_not_deleted_if_pid_was_reused() -> None:
+def test_shm_cleanup_spares_process_that_reused_a_pid() -> None:
     record = leftovers.SHARED_MEMORY / f"{leftovers.MARKER}.{os.getpid()}.1.{os.getpid()}.1"
     file = leftovers.SHARED_MEMORY / f"qb-{os.getpid()}-0-0-test"
     record.touch()

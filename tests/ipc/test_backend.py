@@ -191,7 +191,7 @@ def server_thread(request: pytest.FixtureRequest) -> Any:
 
 
 @all_backends(uvloop=True)
-async def test_waiting_on_connections_leaves_events_queued(server_thread: ServerThread) -> None:
+async def test_waiting_for_an_event_does_not_consume_it(server_thread: ServerThread) -> None:
     connections = [await connect("held", address=server_thread.address) for _ in range(3)]
     first, second, third = connections
     assert not await wait_for_any(connections, 0.01)
@@ -246,7 +246,7 @@ async def test_requests_work_while_a_task_awaits_events(server_thread: ServerThr
 
 
 @all_backends(without={"blocking": TASKS}, uvloop=True)
-async def test_cancelled_wait_for_any_leaves_no_waiter(
+async def test_cancelled_wait_for_events_leaks_nothing(
     server_thread: ServerThread,
 ) -> None:
     async with (
@@ -412,7 +412,7 @@ def test_blocking_backend_runs_inside_asyncio(server_thread: ServerThread) -> No
     asyncio.run(outer())
 
 
-def test_blocking_backend_rejects_asyncio_sleep() -> None:
+def test_asyncio_call_without_an_event_loop_raises() -> None:
     async def wrong() -> None:
         await asyncio.sleep(0)
 

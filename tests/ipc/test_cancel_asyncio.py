@@ -343,7 +343,7 @@ async def test_request_succeeds_after_task_group_error(server_thread: ServerThre
 
 
 @all_backends(without=ASYNCIO_ONLY)
-async def test_request_is_undone_if_cancelled_after_response(
+async def test_late_cancellation_reverts_the_side_effect(
     server_thread: ServerThread, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Another task is waiting for an event and performs the I/O."""
@@ -371,7 +371,7 @@ async def test_request_is_undone_if_cancelled_after_response(
 
 
 @pytest.mark.parametrize("cancel_all", [True, False], ids=["shutdown handler", "end of asyncio.run"])
-def test_shielded_call_finishes_when_cancelled(cancel_all):
+def test_shielded_call_completes_despite_cancellation(cancel_all):
     """A timeout inside the shielded function still expires."""
     steps = []
 

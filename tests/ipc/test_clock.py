@@ -30,7 +30,7 @@ async def test_wall_clock_jumps_are_ignored(daemon: Daemon, monkeypatch: pytest.
 
 
 @pytest.mark.usefixtures("real_corosync")
-async def test_quorum_survives_32_bit_uptime_overflow(
+async def test_watcher_works_after_49_days_of_uptime(
     tmp_path: Path,
 ) -> None:
     """This happens after 49.7 days of uptime. corosync up to 3.1.8 then miscalculates the token's age."""

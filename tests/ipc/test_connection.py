@@ -52,7 +52,7 @@ async def test_every_service_answers_a_raw_request(every_daemon: AnyDaemon) -> N
 
 
 @all_backends()
-async def test_larger_max_msg_size_is_granted(every_daemon: AnyDaemon) -> None:
+async def test_client_can_request_a_large_max_msg_size(every_daemon: AnyDaemon) -> None:
     async with await connect("quorum", max_msg_size=1 << 20) as connection:
         assert connection.max_msg_size == 1 << 20
         answer = await connection.request(quorum.GETQUORATE.encode())

@@ -20,7 +20,7 @@ ROLLBACK = 77
 
 
 @all_backends()
-async def test_frozen_daemon_is_sent_only_one_request(shm_daemon):
+async def test_only_one_request_is_in_flight_at_a_time(shm_daemon):
     """No request is published while an earlier request can still wake the daemon."""
     async with connect("votequorum") as connection:
         ring = connection._transport._request
@@ -46,7 +46,7 @@ async def close_with_deferred_request(server):
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 @all_backends()
-async def test_close_keeps_socket_open_for_pending_response(transport):
+async def test_disconnect_is_deferred_until_daemon_responds(transport):
     """The server keeps its client until it has responded, although closing didn't wait."""
     with threaded_server(transport) as server, assert_no_leaks():
         await close_with_deferred_request(server)
@@ -61,7 +61,7 @@ async def test_close_keeps_socket_open_for_pending_response(transport):
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 @all_backends()
-async def test_process_exit_rolls_back_cancelled_request(transport):
+async def test_pending_registration_is_reverted_at_exit(transport):
     def answer_once_exit_waits():
         eventually(lambda: exchange._unanswered[0].undo)
         clients.append(len(server.service.clients))
@@ -80,7 +80,7 @@ async def test_process_exit_rolls_back_cancelled_request(transport):
 
 
 @all_backends()
-async def test_completed_request_is_not_reverted_at_exit():
+async def test_completed_registration_survives_process_exit():
     """Another client may rely on the registration by the time that the process exits."""
     with threaded_server("shm") as server:
         await close_with_deferred_request(server)
@@ -106,7 +106,7 @@ async def close_with_unread_registration(vq):
     await vq.finalize()
 
 
-async def test_closing_withdraws_unread_request(shm_daemon):
+async def test_queued_request_is_not_executed_after_close(shm_daemon):
     lingering.release_finished()
     with assert_no_leaks():
         vq = await Votequorum.initialize()
@@ -130,7 +130,7 @@ async def test_socket_lingers_until_daemon_reads_request(socket_daemon):
     eventually(is_released)
 
 
-async def test_exit_waits_for_daemon_to_read_request(socket_daemon, monkeypatch):
+async def test_process_exit_waits_for_a_stalled_daemon(socket_daemon, monkeypatch):
     """A stalled daemon would execute the request later, and send the response to another client."""
 
     def sleep(_):

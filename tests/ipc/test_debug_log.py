@@ -60,7 +60,7 @@ def test_values_and_payloads_are_redacted(caplog):
     assert "cmap <- NOT_EXIST" in caplog.messages
 
 
-async def test_unknown_message_logs_only_header(caplog):
+async def test_body_of_unrecognized_message_is_not_logged(caplog):
     with threaded_server("shm") as server, caplog.at_level(logging.DEBUG, "votequorum_ipc"):
         async with connect("held", address=server.address) as connection:
             await connection.request(request(IMMEDIATE, 0x77777777))

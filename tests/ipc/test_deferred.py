@@ -172,7 +172,7 @@ def test_response_after_one_minute_is_received(
 
 
 @pytest.mark.parametrize("backend_name", CLOCKED_RUNNERS)
-def test_client_tolerates_stale_socket_byte_count(
+def test_slow_call_tolerates_inaccurate_ioctl_result(
     server_thread: ServerThread, backend_name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The kernel may still count a notification byte that the service has already read."""

@@ -110,7 +110,7 @@ async def main(address):
 
 @pytest.mark.parametrize("loop", ["trio", "asyncio"])
 @pytest.mark.slow
-def test_calls_succeed_once_fds_are_available(loop: str) -> None:
+def test_client_recovers_from_running_out_of_fds(loop: str) -> None:
     """In a new process, the calls fail with `CsError`, and work once file descriptors are free."""
     with simulated_cluster_in_process(1) as cluster:
         argument = {"trio": ", sys.argv[1]", "asyncio": "(sys.argv[1])"}[loop]

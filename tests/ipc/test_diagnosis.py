@@ -63,7 +63,7 @@ def contains_all(said: object, *facts: str) -> bool:
     return all(fact in str(said) for fact in facts)
 
 
-async def test_error_names_missing_quorum_provider(start_daemon: StartDaemon) -> None:
+async def test_error_says_that_quorum_provider_is_missing(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(provider=None))
     with daemon.namespace(), pytest.raises(Library) as caught:
         await connect("votequorum")
@@ -89,7 +89,7 @@ def test_separate_dev_shm_is_diagnosed(start_daemon: StartDaemon, transport: str
     assert contains_all(said, "Library", "running", "IPC namespace")
 
 
-def test_dev_shm_is_not_blamed_if_daemon_died() -> None:
+def test_dead_daemon_is_not_reported_as_a_shm_problem() -> None:
     ours, theirs = socket.socketpair()
     with ours:
         with theirs:
@@ -125,7 +125,7 @@ def test_other_network_namespace_is_diagnosed(real_corosync: None) -> None:
         (False, False, "different network namespace"),
     ],
 )
-async def test_connect_error_gives_only_one_cause(
+async def test_connect_error_names_the_most_likely_cause(
     monkeypatch: pytest.MonkeyPatch, shares: bool | None, in_a_container: bool, cause: str
 ) -> None:
     monkeypatch.setattr(diagnosis, "_listens", lambda *_: False)

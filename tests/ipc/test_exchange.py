@@ -158,7 +158,7 @@ def test_responses_match_calls_in_order() -> None:
     assert it.sends() == []
 
 
-def test_request_waits_until_its_response_fits() -> None:
+def test_sending_waits_while_response_buffer_is_full() -> None:
     """A request is not sent until the response buffer has space for its response."""
     it = subject(room=10)
     for _ in range(3):  # the capacity is released after each round
@@ -173,7 +173,7 @@ def test_request_waits_until_its_response_fits() -> None:
 
 
 @pytest.mark.parametrize("others", [0, 1])
-def test_call_expecting_huge_response_runs_alone(others: int) -> None:
+def test_call_with_huge_response_is_not_pipelined(others: int) -> None:
     it = subject(room=10)
     it.call(b"large", 1000)
     for _ in range(others):
@@ -186,7 +186,7 @@ def test_call_expecting_huge_response_runs_alone(others: int) -> None:
 
 
 @pytest.mark.parametrize("calls", [1, 3])
-def test_unanswered_requests_are_limited(calls: int) -> None:
+def test_number_of_requests_in_flight_is_limited(calls: int) -> None:
     it = subject(places=0)
     for _ in range(calls):
         it.call(b"x")
@@ -275,7 +275,7 @@ SERVERS: Final = st.fixed_dictionaries(
 
 
 @given(SERVERS, st.booleans())
-def test_direct_and_queued_sends_are_equivalent(server: dict[str, Any], events_wanted: bool) -> None:
+def test_fast_path_for_sending_matches_the_slow_path(server: dict[str, Any], events_wanted: bool) -> None:
     """`send_immediately` must behave like `queue`, `send` and `receive`."""
 
     def outcome(short: bool) -> tuple[Any, ...]:
@@ -323,7 +323,7 @@ def undoing(answer: bytes) -> bytes:
     return b"undo " + answer
 
 
-def test_cancelled_calls_are_undone() -> None:
+def test_side_effects_of_cancelled_calls_are_reverted() -> None:
     """The requests that undo them are sent in reverse order, before any later call."""
     it = subject()
     calls = [it.call(b"a", undo=undoing), it.call(b"b", undo=undoing), it.call(b"c")]
@@ -341,7 +341,7 @@ def test_cancelled_calls_are_undone() -> None:
     assert (calls[2].response, it.error) == (b"3", None)
 
 
-def test_cancelling_answered_call_sends_undo_request() -> None:
+def test_late_cancellation_reverts_the_side_effect() -> None:
     it = subject()
     call, other = it.call(b"a", undo=undoing), it.call(b"b", undo=undoing)
     it.send()
@@ -360,7 +360,7 @@ def failing(_: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("undo", [lambda _: None, failing, None])
-def test_cancelling_irreversible_call_sends_nothing(undo: Undo | None) -> None:
+def test_cancelling_call_without_rollback_sends_nothing(undo: Undo | None) -> None:
     """The `undo` function may be missing, return None or raise."""
     it = subject()
     answered, under_way = it.call(b"a", undo=undo), it.call(b"b", undo=undo)
@@ -372,7 +372,7 @@ def test_cancelling_irreversible_call_sends_nothing(undo: Undo | None) -> None:
     assert (it.sends(), it.error) == ([], None)
 
 
-def test_rejected_call_needs_no_cleanup_request() -> None:
+def test_cancelling_a_call_that_failed_sends_nothing() -> None:
     """Cancelling a call that flow control has already rejected must not send an undo request."""
     it = subject()
     it.wire.level = 1
@@ -383,7 +383,7 @@ def test_rejected_call_needs_no_cleanup_request() -> None:
     assert it.sends() == []
 
 
-def test_call_is_not_undone_after_disconnect() -> None:
+def test_nothing_is_sent_on_cancel_after_disconnect() -> None:
     """Cancelling an answered call normally queues a request that reverses its effect."""
     it = subject()
     call = it.call(b"a", undo=undoing)

@@ -188,7 +188,7 @@ def test_each_thread_can_use_its_own_handle(daemon: Daemon) -> None:
     assert answers == [1] * 2000
 
 
-def test_handle_outlives_event_loop(daemon: Daemon) -> None:
+def test_handle_can_be_reused_in_a_later_event_loop(daemon: Daemon) -> None:
     handle = trio.run(Votequorum.initialize)
     for _ in range(2):
         assert trio.run(handle.getinfo).node_id == 1

@@ -201,7 +201,7 @@ async def test_cancelled_send_does_not_hang_corosync(
 
 
 @pytest.mark.parametrize("cancel_first", [False, True])
-async def test_cancelled_request_is_undone_on_server(
+async def test_side_effect_of_cancelled_request_is_reverted(
     served: tuple[RecordingService, Connection], cancel_first: bool
 ) -> None:
     """The undo request is sent before any later request."""

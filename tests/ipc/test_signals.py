@@ -341,7 +341,7 @@ def test_interrupted_wait_leaks_nothing(shm_daemon):
     assert place > 30
 
 
-def test_fork_is_safe_at_any_point_of_call(shm_daemon):
+def test_forking_during_a_call_is_safe(shm_daemon):
     """While another thread is in a call, the child gets `BadHandle`, and the parent gets its result."""
 
     def fork():

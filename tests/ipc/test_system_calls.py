@@ -105,7 +105,7 @@ async def test_recv_or_epoll_failure_does_not_hang(transport: TransportName) -> 
     assert any(outcome.injected for outcome in outcomes)
 
 
-def test_leak_or_wrong_exception_counts_as_failure() -> None:
+def test_fault_injector_detects_leaks_and_bad_exceptions() -> None:
     case = Case("calls", "openat", "EMFILE", 1)
     good = Outcome(failures=("CsError",), text="", descriptors=0, mappings=0, injected=True)
     assert verdict(case, good) is None

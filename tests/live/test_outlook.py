@@ -38,14 +38,14 @@ def test_quorum_after_node_failure_is_predicted(config: ClusterConfig) -> None:
             cluster.up(lost)
 
 
-def test_node_loss_impact_is_unknown_without_data() -> None:
+def test_failure_forecast_is_unknown_without_a_status() -> None:
     with simulated_cluster_in_thread(2) as cluster:
         status = status_of(cluster)
     assert outlook(replace(status, margin=None), 2, status.names) == "If node2 fails, the outcome is unknown"
     assert outlook(None, 2, {}) == "If node 2 fails, the outcome is unknown"
 
 
-def test_prediction_says_quorum_is_already_lost() -> None:
+def test_failure_forecast_notes_if_already_inquorate() -> None:
     with simulated_cluster_in_thread(3) as cluster:
         cluster.kill(2, 3)
         status = status_of(cluster)

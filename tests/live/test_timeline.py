@@ -118,7 +118,7 @@ def test_quorum_change_shows_which_nodes_left() -> None:
         (ExpectedVotesChanged(3), Severity.NOTE),
     ],
 )
-def test_cluster_changes_are_rated_good_or_bad(change: Change, gravity: Severity) -> None:
+def test_each_change_has_the_expected_severity(change: Change, gravity: Severity) -> None:
     """A lost connection is rated as unknown, and a change of expected votes is only a note."""
     assert change_notice(change, NAMES).severity is gravity
 

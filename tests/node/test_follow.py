@@ -108,7 +108,7 @@ async def test_watcher_reports_no_changes_at_startup(
     assert (status.info.node_expected_votes, changes) == (6, [])
 
 
-async def test_votequorum_alone_can_track_membership(
+async def test_membership_is_tracked_without_quorum_service(
     cluster3: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Without the quorum service, both lists are derived from the previous members."""
@@ -154,7 +154,7 @@ async def test_quorum_is_reported_if_cmap_fails(daemon: Daemon, monkeypatch: pyt
     assert (status.quorate, status.members[0].name) == (True, "")
 
 
-async def test_reloaded_tie_breaker_list_is_not_trusted(
+async def test_failure_tolerance_is_unknown_after_reload(
     start_daemon: StartDaemon,
 ) -> None:
     """votequorum keeps the list that it read at startup, while cmap shows the reloaded one."""
@@ -167,7 +167,7 @@ async def test_reloaded_tie_breaker_list_is_not_trusted(
         assert (await cluster_status()).margin is None
 
 
-async def test_reload_updates_failover_times(start_daemon: StartDaemon) -> None:
+async def test_token_timeout_is_reread_after_config_reload(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(totem={"token": 5000}))
     with daemon.namespace():
         async with open_follower(None) as follower:
@@ -212,7 +212,7 @@ async def test_node_is_not_quorate_while_token_is_lost(
         assert (await follower.read(DEADLINE)).quorate
 
 
-async def test_new_membership_is_not_taken_for_token_loss(
+async def test_new_membership_is_not_mistaken_for_token_loss(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """corosync updates the token age late, so a high value is ignored just after a ring forms."""
@@ -246,7 +246,7 @@ async def test_status_omits_node_that_leaves_mid_query(
         assert [member.node_id for member in (await follower.read()).members] == [1]
 
 
-async def test_error_from_quorum_service_is_propagated(
+async def test_cluster_status_propagates_connection_errors(
     shm_daemon: Daemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The follower does not fall back to using only votequorum."""
@@ -293,7 +293,7 @@ DISAGREEING: dict[str, Callable[[NodeInfo, int], NodeInfo]] = {
 
 
 @pytest.mark.usefixtures("no_pauses")
-async def test_status_query_fails_if_votes_keep_changing(
+async def test_status_query_gives_up_if_votes_never_settle(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Node 3 gains one vote every time that the follower queries the members."""
@@ -323,7 +323,7 @@ async def test_inconsistent_cluster_status_raises_try_again(
 
 
 @pytest.mark.usefixtures("no_pauses")
-async def test_inconsistent_status_raises_try_again(
+async def test_status_is_rejected_if_votes_contradict_quorum(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """This happens after a device withdraws its vote, until corosync updates the quorum state."""

@@ -15,7 +15,7 @@ async def test_moved_names_are_available_in_old_modules(autojump_clock):
     assert InfoFlags.TWONODE in explain.CONFIGURED_FLAGS
 
 
-def test_renamed_node_is_reported_once():
+def test_node_rename_is_reported_only_once():
     nodes = nodelist.Nodelist({"nodelist.node.0.nodeid": 5, "nodelist.local_node_pos": 0})
     nodes.change("nodelist.node.0.name", "alpha")
     assert list(nodes.renamed()) == [(5, "alpha")]

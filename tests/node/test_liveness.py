@@ -19,30 +19,30 @@ def liveness():
     return liveness
 
 
-def test_watcher_schedules_next_poll_after_result(liveness):
+def test_next_query_is_scheduled_after_a_response(liveness):
     assert (liveness.next_query, liveness.is_querying) == (1, False)
 
 
-def test_cancellation_does_not_reset_deadline(liveness):
+def test_cancelling_a_query_does_not_restart_its_timeout(liveness):
     assert liveness.on_query(1) == 2.5
     liveness.on_cancel(1.2, is_silent=True)
     assert liveness.next_query == -math.inf
     assert liveness.on_query(2) == 2.5
 
 
-def test_cancel_grace_period_is_granted_once(liveness):
+def test_hung_daemon_delays_only_the_first_cancellation(liveness):
     """A hung daemon delays only the first of several cancellations."""
     delays = [liveness.on_cancel(now, is_silent=now > 1) for now in (1, 1.1, 2.4)]
     assert delays == pytest.approx([GRACE_PERIOD, 0, 0])
 
 
-def test_overdue_query_delays_cancellation(liveness):
+def test_expired_query_is_reported_despite_cancellation(liveness):
     """Otherwise, a caller with a timeout of 0 would never get the UNKNOWN view."""
     liveness.on_query(1)
     assert liveness.on_cancel(2.5, is_silent=True) > 0
 
 
-def test_known_daemon_hang_does_not_delay_cancellation(liveness):
+def test_cancellation_is_immediate_after_a_timeout(liveness):
     """There is no grace period once a query has timed out."""
     liveness.on_query(1)
     liveness.on_timeout(2.5)
@@ -69,7 +69,7 @@ def test_watcher_retries_hung_handshake():
     assert delays == pytest.approx([GRACE_PERIOD, 0, 0.2])
 
 
-def test_wait_for_quorum_decision_times_out(liveness):
+def test_long_membership_sync_is_eventually_reported(liveness):
     reported = []
     for now in (1, 1.9, 2, 3):
         liveness.on_query(now)
@@ -87,7 +87,7 @@ def test_busy_daemon_times_out(liveness):
     assert [liveness.on_busy(now, 0.1) for now in (1, 2.4, 2.5)] == [False, False, True]
 
 
-def test_busy_daemon_timeout_starts_at_first_retry(liveness):
+def test_busy_daemon_gets_a_full_timeout_to_recover(liveness):
     """The time spent waiting for a decision doesn't count against the first inconsistent response."""
     liveness.on_pending(1)
     assert not liveness.on_busy(30, 0.1)
@@ -104,7 +104,7 @@ def test_long_hang_or_system_suspend_is_detected(liveness, timed_out, now, suspe
     assert liveness.on_response(now, suspended) == absent
 
 
-def test_result_expires_during_system_suspend(liveness):
+def test_cached_status_expires_during_system_suspend(liveness):
     assert liveness.is_recent(2, suspended=0)
     assert not liveness.is_recent(3, suspended=0)
     assert not liveness.is_recent(0, suspended=3)

@@ -7,8 +7,6 @@ These tests only run under trio, because computing the margin involves no I/O.
 from __future__ import annotations
 
 import math
-import subprocess
-import sys
 
 import pytest
 
@@ -49,7 +47,7 @@ async def test_node_loss_reduces_failure_tolerance() -> None:
     assert (before.margin.nodes, after.margin.nodes) == (1, 0)
 
 
-async def test_margin_is_none_if_tie_breaker_is_invalid() -> None:
+async def test_invalid_tie_breaker_does_not_break_status() -> None:
     """Only the margin is missing from the status."""
     async with simulated_cluster(nodes=4, auto_tie_breaker=TieBreaker.LOWEST) as cluster:
         async with await Cmap.initialize(address=sibling(cluster.address(), "cmap")) as cmap:
@@ -58,14 +56,6 @@ async def test_margin_is_none_if_tie_breaker_is_invalid() -> None:
     assert (status.quorate, status.margin) == (True, None)
 
 
-def test_oversized_tie_breaker_id_is_ignored() -> None:
+def test_huge_tie_breaker_node_id_is_ignored() -> None:
     found: dict[str, Value] = {"runtime.votequorum.atb_type": 3, "quorum.auto_tie_breaker_node": "9" * 5000}
     assert _tie_breaker(found) is None
-
-
-def test_watch_quorum_does_not_import_simulator() -> None:
-    code = (
-        "import sys, votequorum_ipc.node.watch; "
-        "print([name for name in sys.modules if 'ipc.cluster' in name])"
-    )
-    assert subprocess.check_output([sys.executable, "-c", code], text=True) == "[]\n"

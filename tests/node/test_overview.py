@@ -4,7 +4,7 @@ from harness.daemon import Daemon
 from votequorum_ipc import ClusterStatus, cluster_status
 
 
-async def test_cluster_status_describes_single_node(daemon: Daemon) -> None:
+async def test_status_of_a_one_node_cluster_is_correct(daemon: Daemon) -> None:
     cluster = await cluster_status()
     assert isinstance(cluster, ClusterStatus)
     assert (cluster.node_id, cluster.quorate, cluster.provider) == (1, True, "corosync_votequorum")

@@ -48,11 +48,11 @@ def detector_after(*misses):
         ([miss(age=0, delay=2.5), miss(age=3, delay=60)], True),
     ],
 )
-def test_only_long_recent_pause_makes_quorum_suspect(misses, suspect):
+def test_short_or_old_corosync_freezes_are_ignored(misses, suspect):
     assert detector_after(*misses).is_suspect(0) == suspect
 
 
-def test_daemon_pause_expires_if_clock_is_set_back():
+def test_freeze_detection_tolerates_clock_going_back():
     """A timestamp in the future, after the clock was set back, must not keep the ring suspect."""
     detector = detector_after(miss(age=-3600, delay=60))
     assert detector.is_suspect(6.9)
@@ -66,7 +66,7 @@ def test_pause_is_detected_despite_clock_jump():
     assert detector.is_suspect(1)
 
 
-def test_totem_token_proves_node_is_still_a_member():
+def test_quorum_is_trusted_again_after_a_fresh_token():
     """After corosync was paused, its membership is trusted again once a new token arrives."""
     detector = detector_after(miss(age=1, delay=60))
     detector.on_ring(RING, 10, 0)
@@ -75,7 +75,7 @@ def test_totem_token_proves_node_is_still_a_member():
     assert not detector.is_suspect(0.6)
 
 
-def test_stale_totem_tokens_do_not_prove_membership():
+def test_tokens_queued_during_a_freeze_are_ignored():
     """Tokens that were queued during the pause don't prove that the ring still exists."""
     detector = detector_after(miss(age=0, delay=60))
     for now, token_count in [(0, 10), (0.01, 12), (0.1, 14), (5, 14)]:
@@ -83,7 +83,7 @@ def test_stale_totem_tokens_do_not_prove_membership():
     assert detector.is_suspect(60)
 
 
-def test_pause_is_forgotten_once_ring_id_changes():
+def test_quorum_is_trusted_again_in_a_new_membership():
     detector = detector_after(miss(age=0, delay=60))
     detector.on_ring(RING, None, 0)
     detector.on_ring(RingId(1, 8), None, 0)
@@ -108,7 +108,7 @@ def pause(cluster, seconds, *, isolate):
     cluster.resume(1)
 
 
-async def test_quorum_is_unknown_right_after_pause(autojump_clock, cluster):
+async def test_quorum_is_unknown_right_after_corosync_resumes(autojump_clock, cluster):
     """A watcher that was idle during the pause must not report its previous result."""
     async with watch_quorum(cluster.address(1)) as watcher:
         assert (await watcher.current()).quorate
@@ -177,7 +177,7 @@ async def test_paused_and_isolated_node_gets_no_run_permit(autojump_clock, clust
 
 
 @pytest.mark.parametrize("seconds", [0.5, 3.2, 20])
-async def test_connected_node_stays_quorate_after_pause(autojump_clock, cluster, seconds):
+async def test_freezing_corosync_causes_no_false_quorum_loss(autojump_clock, cluster, seconds):
     async with watch_quorum(cluster.address(1)) as watcher:
         await watcher.current()
         pause(cluster, seconds, isolate=False)
@@ -185,7 +185,7 @@ async def test_connected_node_stays_quorate_after_pause(autojump_clock, cluster,
     assert (await cluster_status(cluster.address(1))).quorate
 
 
-async def test_quorum_is_reported_despite_stale_token_stats(autojump_clock, cluster):
+async def test_resumed_daemon_is_not_mistaken_for_token_loss(autojump_clock, cluster):
     """corosync computes the age when it resumes, and keeps reporting that value for 1.5 s."""
     pause(cluster, 20, isolate=False)
     cluster.set_statistic(1, "stats.srp.time_since_token_last_received", 20_000)
@@ -215,7 +215,7 @@ async def read_misses(address=None):
 
 
 @pytest.mark.parametrize(("seconds", "count"), [(2.5, 0), (3, 2)])
-async def test_simulator_stats_count_only_long_pauses(autojump_clock, cluster, seconds, count):
+async def test_simulator_records_long_freezes_as_schedmiss(autojump_clock, cluster, seconds, count):
     """The token timeout of three nodes is 3.65 s, and corosync's threshold is 80% of that."""
     pause(cluster, seconds, isolate=False)
     assert len(await read_misses(cluster.address(1))) == count

@@ -28,7 +28,7 @@ def clear(cluster):
     cluster.set_statistic(1, TOKEN_AGE, UPTIME * 1000)
 
 
-async def test_resetting_totem_stats_causes_no_false_alarm(autojump_clock, cluster):
+async def test_stats_reset_is_not_mistaken_for_token_loss(autojump_clock, cluster):
     async def pass_token():
         await trio.sleep(1.5)  # after the iterator's next poll
         cluster.set_statistic(1, TOKEN_COUNT, 1)
@@ -41,7 +41,7 @@ async def test_resetting_totem_stats_causes_no_false_alarm(autojump_clock, clust
             pytest.fail(f"false alarm: {(await anext(watcher)).reason}")
 
 
-async def test_clearing_stats_does_not_hide_token_loss(autojump_clock, cluster):
+async def test_token_loss_is_detected_despite_stats_reset(autojump_clock, cluster):
     async with watch_quorum(cluster.address(1)) as watcher:
         cluster.set_statistic(1, TOKEN_AGE, 5000)
         assert isinstance((await watcher.current()).error, BeingDecided)

@@ -348,7 +348,7 @@ async def test_watcher_notices_renamed_node(
             assert [member.name for member in view.members] == ["renamed"]
 
 
-async def test_status_is_consistent_if_device_vote_flips(
+async def test_votes_match_quorum_while_qdevice_is_flapping(
     start_daemon: StartDaemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """In a two-node cluster with one node down, the device's vote decides quorum."""
@@ -526,7 +526,9 @@ async def test_membership_change_needs_few_requests(autojump_clock, monkeypatch:
     assert (len(view.members), requests) == (16, 16 + 6)
 
 
-async def test_watcher_sends_one_request_per_node(autojump_clock, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_watcher_calls_getinfo_once_for_each_node(
+    autojump_clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The watcher sends one request for each of the 16 nodes, and six more."""
     prepared, requests = Connection._new_call, 0
 
@@ -622,7 +624,7 @@ async def test_rejoin_is_not_reported_as_vote_change() -> None:
     ]
 
 
-async def test_calling_current_does_not_wait_for_change() -> None:
+async def test_current_state_is_returned_without_waiting() -> None:
     async with (
         simulated_cluster(3) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
@@ -663,7 +665,7 @@ async def test_nothing_is_yielded_without_a_change(
         assert reads > 4
 
 
-async def test_watcher_reports_change_of_only_the_ring_id() -> None:
+async def test_new_ring_id_is_reported_as_a_change() -> None:
     """A new ring yields a view even if the votes have not changed."""
     nodes = simulated_cluster(2)
     async with nodes as cluster, watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
@@ -690,7 +692,7 @@ async def test_slow_reader_misses_no_membership_change() -> None:
         assert len([change for change in view.changes if isinstance(change, MembershipChanged)]) == 300
 
 
-async def test_watcher_reconnects_if_backlog_is_full(
+async def test_watcher_reconnects_if_too_many_events_queue_up(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(follow, "_MAX_BACKLOG", 20)

@@ -73,7 +73,7 @@ def test_watcher_reconnects_after_daemon_restart(
         assert back.changes == (Connected(),)
 
 
-def test_blocking_query_succeeds_after_timeout(start_daemon: StartDaemon) -> None:
+def test_blocking_calls_recover_from_a_timeout(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config())
     with daemon.namespace(), blocking.watch_quorum(patience=DEADLINE) as watcher:
         assert next(watcher).state is QuorumState.QUORATE

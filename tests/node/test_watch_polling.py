@@ -160,7 +160,7 @@ async def test_stale_view_reports_quorum_as_unknown(autojump_clock, cluster, wat
     assert any(isinstance(change, MembershipChanged) for change in view.changes)
 
 
-async def test_short_polls_detect_frozen_daemon(autojump_clock, cluster, watcher):
+async def test_frozen_daemon_is_detected_with_short_timeouts(autojump_clock, cluster, watcher):
     """Each call to `current` is cancelled before the watcher's own timeout expires."""
     cluster.pause(1)
     views = []
@@ -260,7 +260,7 @@ async def test_close_during_connect_leaks_nothing(shm_daemon):
 
 
 @all_backends()
-async def test_zero_timeout_polling_detects_quorum_loss(threaded_cluster):
+async def test_nonblocking_caller_sees_quorum_loss(threaded_cluster):
     async with watch_quorum(threaded_cluster.address(1), patience=DEADLINE) as watcher:
         poller = Poller(watcher, 0, interval=0.01)
         assert (await poller.next_view(within=DEADLINE)).quorate
@@ -281,7 +281,7 @@ def test_blocking_api_can_poll_with_zero_timeout(threaded_cluster):
         eventually(has_lost_quorum)
 
 
-def test_status_timeout_error_names_corosync(threaded_cluster):
+def test_timeout_error_says_corosync_did_not_respond(threaded_cluster):
     threaded_cluster.pause(1)
     with pytest.raises(Timeout, match=r"corosync did not respond within 0\.01 s") as caught:
         blocking.cluster_status(threaded_cluster.address(1), timeout=0.01)
@@ -307,7 +307,7 @@ def test_asyncio_wait_for_does_not_duplicate_changes(threaded_cluster):
 
 
 @pytest.mark.parametrize("name", ["__anext__", "current"])
-async def test_mocked_watcher_methods_are_awaitable(name):
+async def test_watcher_can_be_mocked_with_autospec(name):
     assert inspect.iscoroutinefunction(getattr(QuorumWatcher, name))
     with mock.patch.object(QuorumWatcher, name, return_value="view"):
         assert await getattr(watch_quorum(), name)() == "view"

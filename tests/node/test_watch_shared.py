@@ -206,7 +206,7 @@ def test_asyncio_watcher_yields_each_change_once(cluster):
     assert expected_votes_in(asyncio.run(main())) == [10, 11]
 
 
-def test_second_event_loop_raises_busy(cluster):
+def test_using_watcher_from_second_event_loop_raises(cluster):
     async def main():
         async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
             await anext(watcher)

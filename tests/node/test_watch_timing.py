@@ -114,7 +114,7 @@ async def test_hang_detected_within_default_timeout(
         assert trio.current_time() - since == pytest.approx(2.5)
 
 
-async def test_watcher_delays_quorum_after_daemon_hang(
+async def test_quorum_is_not_trusted_right_after_a_hang(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """After a hang, quorum counts only once the other nodes would have noticed the absence."""
@@ -205,7 +205,7 @@ async def test_busy_daemon_is_retried_every_100_ms(
 
 
 @pytest.mark.parametrize("patience", [0.5, 5])
-async def test_watcher_reconnects_if_responses_disagree(
+async def test_watcher_reconnects_if_state_stays_inconsistent(
     patience: float, autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ask = Follower._query

@@ -139,7 +139,7 @@ async def test_cancellation_waits_until_command_exits(tmp_path: Path) -> None:
     assert not alive(int((tmp_path / "pid").read_text()))
 
 
-async def test_command_is_rerun_if_result_is_stale(
+async def test_command_is_rerun_if_event_loop_was_blocked(
     mock_clock: trio.testing.MockClock, tmp_path: Path
 ) -> None:
     """A success that is noticed only after the event loop was blocked may be out of date."""
@@ -183,7 +183,7 @@ async def test_command_is_killed_before_vote_deadline(
     assert in_time or outcome.detail == "timed out and was killed"
 
 
-async def test_unkillable_command_not_restarted(
+async def test_stuck_command_is_not_started_a_second_time(
     mock_clock: trio.testing.MockClock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """We disable `send_signal` to simulate a process that is stuck on a hung file system."""
@@ -212,7 +212,7 @@ async def test_unkillable_command_not_restarted(
     assert (tmp_path / "runs").read_text().startswith("started\nstarted\n")
 
 
-async def test_command_succeeds_if_waiting_fails_once(
+async def test_transient_error_while_awaiting_exit_is_retried(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """`wait_readable` raises ENOSPC once while we wait for the command to exit."""
@@ -256,7 +256,7 @@ def _strange_signals() -> Iterator[None]:
     ("text", "detail"),
     [("true", "exit status 0"), ("false", "exit status 1"), ("kill -TERM $$; true", "killed by SIGTERM")],
 )
-async def test_vote_command_starts_with_default_signals(text: str, detail: str) -> None:
+async def test_subprocess_does_not_inherit_ignored_signals(text: str, detail: str) -> None:
     assert (await Command(text, timeout=30, shell=True).run(view())).detail == detail
 
 
@@ -288,7 +288,7 @@ async def test_device_votes_only_if_enough_commands_pass(
 
 
 @pytest.mark.parametrize("require", [0, 3])
-def test_number_of_required_commands_is_validated(require: int) -> None:
+def test_cannot_require_more_successes_than_commands(require: int) -> None:
     with pytest.raises(ValueError, match="require must be between 1 and"):
         Commands([Command("true", timeout=1)] * 2, require)
 

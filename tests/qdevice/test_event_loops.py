@@ -47,7 +47,7 @@ async def test_device_votes_until_cancelled(vote, pair):
 
 
 @in_each_loop
-async def test_cancelled_device_kills_its_command(pair, tmp_path):
+async def test_cancelling_device_kills_its_subprocess(pair, tmp_path):
     started = tmp_path / "started"
     commands = Commands([Command("true", timeout=5), Command(f"touch {started}", timeout=5)])
     pid = tmp_path / "pid"

@@ -308,7 +308,9 @@ async def next_votes(ballots: dict[int, list[Ballot]], after: set[RingId | None]
     ],
     indirect=["decisions"],
 )
-async def test_only_lease_examples_prevent_split_brain(decisions: VoteFactory, survivors: list[int]) -> None:
+async def test_split_brain_is_prevented_only_with_a_lease(
+    decisions: VoteFactory, survivors: list[int]
+) -> None:
     """Only the lease examples prevent split brain."""
     async with (
         simulated_cluster(nodes=2, device=DeviceConfig(votes=1)) as cluster,

@@ -68,7 +68,7 @@ def test_duplicate_device_name_raises_busy(tmp_path: Path) -> None:
             pass
 
 
-def test_reading_saved_vote_does_not_block_startup(tmp_path: Path) -> None:
+def test_device_can_start_while_its_state_file_is_read(tmp_path: Path) -> None:
     """We try to start a device at every step of `read_record`."""
     refusals: list[Busy] = []
     starts = 0
@@ -140,7 +140,7 @@ def test_corrupt_vote_file_is_read_without_error(tmp_path: Path, text: bytes) ->
 
 
 @pytest.mark.parametrize(("field", "value"), [("ring_id", "[Infinity, 1]"), ("time", "1" + 400 * "0")])
-def test_saved_vote_with_huge_number_is_ignored(tmp_path: Path, field: str, value: str) -> None:
+def test_state_file_with_out_of_range_value_is_ignored(tmp_path: Path, field: str, value: str) -> None:
     with open_recorder(tmp_path, "device", None) as record_ballot:
         record_ballot(BALLOT)
         [file] = tmp_path.glob("*.json")
@@ -162,7 +162,7 @@ def test_runtime_directory_depends_on_environment(monkeypatch: pytest.MonkeyPatc
     assert runtime_directory() == Path("/run/a")
 
 
-def test_vote_is_saved_without_fcntl_ofd_constants(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_state_file_works_if_python_lacks_ofd_locks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("F_OFD_GETLK", "F_OFD_SETLK"):
         monkeypatch.delattr(f"fcntl.{name}", raising=False)
     with open_recorder(tmp_path, "device", None) as record_ballot:

@@ -576,7 +576,7 @@ async def test_registration_is_retried_if_daemon_is_busy(
         assert await flags(pair) & (REGISTERED | MASTER_WINS) == REGISTERED | MASTER_WINS
 
 
-async def test_renaming_device_times_out_if_unconfirmed(
+async def test_rename_times_out_if_cluster_never_applies_it(
     autojump_clock, short_timeout_pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def unheard(*_: Any) -> None:
@@ -731,7 +731,7 @@ async def test_config_check_is_retried_if_cmap_is_busy(
         assert REGISTERED not in await flags(cluster)
 
 
-async def test_config_of_untrusted_server_is_ignored(
+async def test_untrusted_daemon_cannot_change_device_timeouts(
     autojump_clock, short_timeout_pair: SimulatedCluster
 ) -> None:
     """The default timeouts apply if the server runs under an untrusted uid."""

@@ -53,7 +53,7 @@ def test_interval_is_at_most_a_third_of_timeout() -> None:
     assert made.due(60.0) == pytest.approx(101.0)
 
 
-def test_vote_is_due_before_device_times_out() -> None:
+def test_next_poll_is_scheduled_before_vote_expires() -> None:
     made = schedule()
     made.start_round(100.0)
     made.on_poll(101.0)
@@ -71,7 +71,7 @@ def test_sync_timeout_applies_after_ring_change() -> None:
     assert made.members == (1,)
 
 
-def test_expired_device_ignores_sync_timeout() -> None:
+def test_sync_does_not_extend_deadline_of_expired_vote() -> None:
     """corosync does not wait for a dead device during synchronization."""
     made = schedule()
     made.start_round(100.0)

@@ -241,7 +241,7 @@ async def test_reused_device_forgets_old_cleanup_errors(
         assert device.left_behind == ()
 
 
-async def test_failed_registration_needs_no_cleanup(autojump_clock, pair: SimulatedCluster) -> None:
+async def test_nothing_is_left_behind_if_name_is_taken(autojump_clock, pair: SimulatedCluster) -> None:
     async with await pair.connect(1) as other:
         await other.qdevice_register("other")
         device = QuorumDevice("device", address=pair.address(1))
@@ -278,7 +278,7 @@ async def test_device_is_unregistered_on_access_error(
     assert ["master_wins remains enabled" in sentence for sentence in device.left_behind] == [True] * refused
 
 
-async def test_failed_device_start_reports_failed_cleanup(
+async def test_failure_to_unregister_after_error_is_reported(
     autojump_clock, devices_disallowed: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """If unregistering hangs after a failed start, the report says that the vote may still count."""
@@ -291,7 +291,7 @@ async def test_failed_device_start_reports_failed_cleanup(
 
 
 @pytest.mark.parametrize(("name", "stays"), [("another", False), ("device", True)])
-async def test_rejected_device_does_not_always_unregister(
+async def test_failed_start_keeps_an_existing_registration(
     autojump_clock, devices_disallowed: SimulatedCluster, name: str, stays: bool
 ) -> None:
     """A registration is kept if it has another name, or if `leave_registered` is set."""
@@ -313,7 +313,7 @@ async def device_with_leftovers(cluster: SimulatedCluster, monkeypatch: pytest.M
     return device
 
 
-async def test_failed_restart_keeps_earlier_cleanup_errors(
+async def test_leftover_vote_is_still_reported_after_retry(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     device = await device_with_leftovers(pair, monkeypatch)
@@ -324,7 +324,7 @@ async def test_failed_restart_keeps_earlier_cleanup_errors(
     assert device.left_behind == before
 
 
-async def test_corosync_crash_clears_cleanup_warnings(
+async def test_dead_corosync_needs_no_unregistration(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """If corosync dies, a device that failed to unregister has left nothing behind."""
@@ -335,7 +335,7 @@ async def test_corosync_crash_clears_cleanup_warnings(
     assert device.left_behind == ()
 
 
-async def test_removed_device_forgets_its_cleanup_errors(
+async def test_leftover_warning_clears_once_device_is_gone(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Here another client has unregistered the device."""

@@ -65,7 +65,7 @@ sys.stdin.read()
 """
 
 
-def test_file_lease_does_not_block_opening(directory: Path) -> None:
+def test_opening_shm_file_does_not_block_on_fcntl_lease(directory: Path) -> None:
     """Without O_NONBLOCK, open() would block for /proc/sys/fs/lease-break-time (45 seconds)."""
     path = directory / "file"
     path.write_bytes(bytes(4096))

@@ -63,7 +63,7 @@ print(semaphore.value(), semaphore.try_wait(), semaphore.value())
 
 @pytest.mark.parametrize("noise", [0, 1, 3, 4, 0x80, 0x7FFFFFFF, 0xFFFFFFFF])
 @pytest.mark.slow
-def test_semaphore_tolerates_corrupt_fields(path: str, noise: int) -> None:
+def test_corrupt_shared_semaphore_does_not_crash_client(path: str, noise: int) -> None:
     """The peer may write anything to the other words of the semaphore."""
     argv = [sys.executable, "-c", COUNT_AFTER_CORRUPTION, path, str(noise)]
     done = subprocess.run(argv, capture_output=True, text=True, timeout=20, check=False)

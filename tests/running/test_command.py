@@ -48,7 +48,7 @@ def test_supervisor_raises_if_prctl_is_denied(monkeypatch: pytest.MonkeyPatch) -
         SupervisedCommand(Job(["true"], {}, 1))
 
 
-def test_proc_from_wrong_pid_namespace_raises(
+def test_raises_if_procfs_is_from_another_pid_namespace(
     log_messages: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """If /proc belongs to another pid namespace, it lists this process under a different pid."""

@@ -21,13 +21,13 @@ def rings_after(*events):
 
 
 @pytest.mark.parametrize("events", [(JOINED, INITIAL_RING), (INITIAL_RING, JOINED)], ids=["usual", "raced"])
-def test_lock_handles_join_and_ring_id_in_any_order(events):
+def test_ring_id_event_may_arrive_before_or_after_join(events):
     """The ring may arrive before or after the join."""
     # corosync sends the initial ring early if another process's join is delivered before ours.
     assert rings_after(*events, JOINED) == [RING]
 
 
-def test_lock_ignores_ring_id_until_it_joins_cpg():
+def test_ring_id_event_is_ignored_before_cpg_join():
     assert rings_after(INITIAL_RING) == []
 
 

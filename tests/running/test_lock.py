@@ -57,7 +57,7 @@ async def test_lease_renewed_until_release(
         await permit.release(final=True)
 
 
-async def test_lease_is_reacquired_if_it_expires_unused(
+async def test_lock_is_reacquired_if_it_expires_immediately(
     shm_daemon: Daemon, instant_lock: None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The first lease expires before the permit has reported it."""
@@ -311,7 +311,7 @@ def _info(flags: InfoFlags = NONE, expected: int = 3, device: int = 0) -> NodeIn
 NODELIST = {f"nodelist.node.{at}.nodeid": at + 1 for at in range(3)}
 
 
-def test_safe_configuration_is_accepted() -> None:
+def test_lock_accepts_config_that_cannot_split_brain() -> None:
     """A configuration is safe if any two quorate partitions have a node in common."""
     assert unsafe_reason(_info(InfoFlags.WAIT_FOR_ALL), NODELIST) == ""
     assert unsafe_reason(_info(expected=2), NODELIST) == ""

@@ -43,7 +43,7 @@ def test_mutual_exclusion_holds_in_edge_cases(scenario: Callable[[ScenarioContex
 
 
 @pytest.mark.parametrize("rule", DEFECTS)
-def test_injected_defect_is_detected(rule: str) -> None:
+def test_simulation_detects_deliberately_broken_lock(rule: str) -> None:
     defect, scenario = DEFECTS[rule]
     with defect():
         assert any(history(seed, scenario).violation for seed in DEFECT_SEEDS)
@@ -72,7 +72,7 @@ def test_one_node_holds_lock_after_split_brain(nodes: int, stops_immediately: bo
             assert world.works[0] in works
 
 
-def test_one_node_keeps_lock_when_partitions_merge() -> None:
+def test_lock_has_one_holder_after_partitions_merge() -> None:
     """This must hold even if the other holder's command stops immediately."""
     first, second, waiting = members = [Contender(name, Terms(5, 1), 0) for name in ("a", "b", "c")]
     _run_in_ring([first], RingId(1, 1), 0)
@@ -102,7 +102,7 @@ def _run_in_ring(members: list[Contender], ring: RingId, now: float) -> None:
             member.tick(now)
 
 
-def test_expired_lease_does_not_delay_takeover() -> None:
+def test_takeover_is_fast_again_once_timeouts_are_reset() -> None:
     """A long lease must not delay takeovers after the short timeouts have been restored."""
     world = World(FIRST_SEED, 3)
     lease = world.terms.lease
@@ -130,5 +130,5 @@ def _advance(world: World, seconds: float) -> None:
         world.run(end - world.now)
 
 
-def test_same_seed_gives_same_trace() -> None:
+def test_simulation_is_deterministic_for_a_given_seed() -> None:
     assert history(5).trace == history(5).trace != history(6).trace

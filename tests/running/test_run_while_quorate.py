@@ -121,7 +121,7 @@ async def test_only_one_node_runs_at_a_time_with_lock(
     assert sorted(seen) == [1, 2]
 
 
-def test_task_restarts_after_catching_cancellation(cluster: SimulatedClusterProxy) -> None:
+def test_task_is_restarted_even_if_it_swallows_cancel(cluster: SimulatedClusterProxy) -> None:
     """Many asyncio programs catch `CancelledError` without re-raising it."""
     starts = 0
 
@@ -193,7 +193,7 @@ def assert_killed_after_printing(process: subprocess.Popen[str], text: str) -> N
     assert process.wait(DEADLINE) == -signal.SIGKILL
 
 
-def test_traceback_is_due_before_kill(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_watchdog_prints_traceback_before_sigkill(monkeypatch: pytest.MonkeyPatch) -> None:
     timers = collections.defaultdict(mock.Mock)
     monkeypatch.setattr(coroutine, "KillTimer", timers.__getitem__)
     monkeypatch.setattr(coroutine, "faulthandler", mock.Mock())
@@ -203,7 +203,7 @@ def test_traceback_is_due_before_kill(monkeypatch: pytest.MonkeyPatch) -> None:
     timers[signal.SIGKILL].set.assert_called_once_with(105)
 
 
-def test_task_that_ignores_cancellation_is_killed(
+def test_process_is_killed_if_task_ignores_cancellation(
     cluster: SimulatedClusterProxy,
 ) -> None:
     """Work that ignores cancellation is killed, after a traceback has been printed."""

@@ -92,14 +92,14 @@ async def test_task_is_cancelled_when_its_lock_expires(near_deadline: float) -> 
 
 
 @in_each_loop
-async def test_expired_permission_does_not_start_task() -> None:
+async def test_task_is_not_started_with_an_expired_lease() -> None:
     permit = ScriptedPermit(Permission(boottime(), "late"))
     await permit.run("done")
     assert permit.heard == ["ended", "starts", "ended for good", "closed"]
 
 
 @in_each_loop
-async def test_interrupted_exception_restarts_the_task() -> None:
+async def test_task_is_restarted_after_it_was_interrupted() -> None:
     permit = ScriptedPermit(YES)
     await permit.run(Interrupted(), "done")
     assert permit.heard == ["starts", "ended", "starts", "ended for good", "closed"]

@@ -20,7 +20,7 @@ def test_type_hints_list_every_quorum_option():
     assert options == {*QuorumOptions.__annotations__}
 
 
-async def test_late_qdevice_does_not_prevent_node_startup(mock_clock):
+async def test_node_can_start_while_a_qdevice_poll_is_overdue(mock_clock):
     """A node can start while another node's quorum device is late with its poll."""
     async with (
         simulated_cluster(nodes=2, device=DeviceConfig(votes=1)) as cluster,

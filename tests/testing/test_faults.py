@@ -47,7 +47,7 @@ def test_proxy_can_inject_faults(open_cluster):
         assert not quorate(cluster, 1)
 
 
-def test_reform_is_ignored_if_node_is_down():
+def test_killed_node_cannot_form_a_new_membership():
     with simulated_cluster_in_thread(nodes=3) as cluster:
         cluster.kill(1)
         assert Happening("reform", (1,)).happen(cluster) == []

@@ -34,7 +34,7 @@ from .support import Open, connected, quorate, thread_and_process
 
 
 @thread_and_process
-def test_cluster_methods_take_effect_immediately(open_cluster: Open) -> None:
+def test_faults_take_effect_before_the_call_returns(open_cluster: Open) -> None:
     steps: list[tuple[str, tuple[Any, ...]]] = [
         ("partition", ({1}, {2, 3})),
         ("heal", ()),
@@ -201,7 +201,7 @@ class TimeLimit(Exception):
 
 
 @pytest.mark.parametrize("receives", [False, True], ids=["before the answer", "after it"])
-def test_stale_response_is_discarded(receives, monkeypatch):
+def test_interrupted_call_does_not_corrupt_the_next_call(receives, monkeypatch):
     """The next call must not receive the response to a call that a signal interrupted."""
     with simulated_cluster_in_thread(nodes=2) as cluster:
         right = cluster.address(2)

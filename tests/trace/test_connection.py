@@ -113,7 +113,7 @@ def test_old_response_is_not_paired_with_new_call(fake):
     assert not pairs(watched(fake, is_new=False).poll(1))
 
 
-def test_unread_events_are_reported(fake):
+def test_client_that_stops_reading_events_is_reported(fake):
     """The report stops when the client makes progress."""
     connection = watched(fake)
     event = EXPECTEDVOTES_NOTIFICATION.encode(context=0, expected_votes=3)
@@ -195,7 +195,7 @@ def test_corrupt_message_is_shown_as_unknown(fake, garbage, capsys):
     assert summary.split() == ["1", "0", "test", "votequorum.unknown", "message"]
 
 
-def test_forged_chunks_do_not_slow_down_tracer(fake, monkeypatch):
+def test_crafted_ring_buffer_cannot_stall_the_tracer(fake, monkeypatch):
     """A client must not be able to slow down the scan with forged chunks."""
     invented = struct.pack("=II16x", 16, CHUNK_COMMITTED)
     Path(fake.events.paths[1]).write_bytes((bytes(4) + invented * 512)[:-4])

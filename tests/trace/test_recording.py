@@ -80,7 +80,7 @@ def test_file_converted_by_editcap_is_readable(tmp_path, file_format):
     assert summary(read(editcap(path, "-F", file_format))) == summary(read(path))
 
 
-def test_recording_is_readable_if_packets_are_removed(tmp_path):
+def test_capture_file_with_deleted_packets_is_readable(tmp_path):
     """After editcap removes packets, no request is paired with the response to another call."""
     client = Client(TOOL, "votequorum")
     calls = [SeenCall(n, client, b"request %d" % n, b"response %d" % n) for n in (1, 2, 3)]

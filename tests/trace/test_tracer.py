@@ -49,7 +49,7 @@ def test_short_lived_client_is_identified(shm_daemon):
 
 
 @pytest.mark.real_root
-def test_refused_client_shows_name_and_uid(shm_daemon):
+def test_refused_client_is_reported_with_its_uid(shm_daemon):
     with Tracer(shm_daemon.pid) as tracer:
         tracer.poll()
         command = shm_daemon.host.command(["corosync-quorumtool", "-s"], uid=NOBODY, gid=NOBODY)
@@ -148,7 +148,7 @@ def test_tracer_reports_invalid_ring_buffer_files(damage):
 
 
 @pytest.mark.real_root
-def test_spoofed_connection_is_ignored():
+def test_shm_files_forged_by_another_user_are_ignored():
     """A user must not be able to forge traffic that is attributed to another user."""
     if os.geteuid():
         skip_unavailable("only root can give a directory to another user")

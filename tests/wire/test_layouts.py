@@ -238,7 +238,7 @@ def oversized_message(layout: Layout, name: str, excess: int) -> bytes:
 
 
 @every_counted_field
-def test_maximum_length_round_trip(layout: Layout, name: str) -> None:
+def test_longest_allowed_field_value_round_trips(layout: Layout, name: str) -> None:
     fields = of_length(layout, name, named_fields(layout)[name].most)
     message = layout.encode(**fields)
     assert layout.decode(message)._asdict() == fields

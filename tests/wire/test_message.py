@@ -52,7 +52,7 @@ def test_computed_fields_can_be_overridden():
         (struct.pack("=i4xi4x8x", 0, -1), "size"),
     ],
 )
-def test_parse_error_is_construct_error(raw, field):
+def test_invalid_data_raises_construct_exception(raw, field):
     """The exception is also a `MessageError`."""
     for definition in (votequorum.GETINFO.construct, votequorum.GETINFO.construct.compile()):
         with pytest.raises(c.ConstructError) as caught:
@@ -61,7 +61,7 @@ def test_parse_error_is_construct_error(raw, field):
         assert caught.value.field.endswith(field)
 
 
-def test_construct_select_picks_matching_message():
+def test_message_can_be_chosen_among_alternatives():
     """`construct.Select` picks the definition that matches the message."""
     either = c.Select(votequorum.GETINFO.construct, votequorum.SETVOTES.construct)
     assert either.parse(SETVOTES) == {"id": 2, "size": 24, "votes": 3, "nodeid": 2}
@@ -141,7 +141,7 @@ def test_message_definition_can_be_copied():
     assert wire.message_id(dataclasses.replace(votequorum.GETINFO, id=77).encode(nodeid=1)) == 77
 
 
-def test_standalone_messages_can_be_defined():
+def test_message_can_be_defined_without_a_service():
     """An event or a failure response does not have to belong to a service."""
     assert event("tick", 3, "tick").encode() == struct.pack("=i4xi4xi4x", 3, 24, 1)
     assert failure("no", 4, "no").is_failure
@@ -235,12 +235,12 @@ def test_unpickling_unknown_message_type_raises(shop):
         pickle.loads(data)
 
 
-def test_copying_a_message_definition_gives_new_object():
+def test_message_definition_supports_shallow_copy():
     assert copy.copy(votequorum.GETINFO) is not votequorum.GETINFO
 
 
 @pytest.mark.parametrize("clone", [copy.deepcopy, pickled])
-def test_construct_errors_can_be_copied(clone):
+def test_parsing_and_building_errors_can_be_copied(clone):
     definition = cpg.MCAST.construct
     for fail in (lambda: definition.parse(GETINFO), lambda: definition.build({"guarantee": 0, "message": 1})):
         with pytest.raises(c.ConstructError) as caught:
@@ -267,7 +267,7 @@ def test_encode_evaluates_each_field_once(shop):
     assert shop.request("next", 1, *fields).encode(rest={"value": b"a"}).endswith(b"\x00a")
 
 
-def test_length_must_not_depend_on_size_field(shop):
+def test_self_referential_message_size_is_rejected(shop):
     layout = shop.request("odd", 1, c.Padding(lambda this: this._io.getvalue()[8] + 1))
     with pytest.raises(InvalidParam, match=r"odd request\.size: the length of the message depends"):
         layout.encode()
@@ -283,6 +283,6 @@ def test_ctypes_integer_is_accepted_as_payload():
     assert cpg.MCAST.decode(cpg.MCAST.encode(guarantee=2, message=Scalar(1))).message == struct.pack("=I", 1)
 
 
-def test_encode_accepts_userstring():
+def test_encode_accepts_string_like_objects():
     layout = votequorum.QDEVICE_REGISTER
     assert layout.encode(name=collections.UserString("disk")) == layout.encode(name="disk")

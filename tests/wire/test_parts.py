@@ -33,7 +33,7 @@ def test_identify_rejects_unknown_id_or_service():
         identify("ring", b"\0\0\0\0")
 
 
-def test_offset_returns_byte_position_of_field():
+def test_byte_offset_of_a_field_can_be_queried():
     """A field that follows a list has no fixed offset."""
     assert votequorum.QDEVICE_POLL.offset("ring_id") == 280
     assert votequorum.QDEVICE_POLL.offset("ring_id.seq") == 288

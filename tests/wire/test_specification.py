@@ -45,7 +45,7 @@ def test_stale_table_is_regenerated(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     generate.main(["--check"])
 
 
-def test_undescribed_field_is_reported() -> None:
+def test_undocumented_field_is_detected() -> None:
     block = "<!-- layout: quorum / getquorate response -->\n{}<!-- /layout -->"
     assert "if so" in regenerate(block.format("| | | `quorate` | if so |\n"))
     assert undescribed_fields(regenerate(block.format("| | | `quorate` | if so |\n"))) == []
@@ -53,7 +53,7 @@ def test_undescribed_field_is_reported() -> None:
     assert "quorum / getquorate response: the field `quorate` has no description" in complaint
 
 
-def test_generator_exits_on_undescribed_field(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_spec_build_fails_if_a_field_is_undocumented(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in DOCUMENTS:
         (tmp_path / f"{name}.md").write_text(path(name).read_text())
     monkeypatch.setattr(generate, "DIRECTORY", tmp_path)

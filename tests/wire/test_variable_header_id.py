@@ -20,7 +20,7 @@ def request(id_, body):
 
 
 @pytest.mark.parametrize("id_", [0, 7, -5, 2**31 - 1])
-def test_any_id_can_be_encoded_and_decoded(id_):
+def test_message_round_trips_with_any_header_id(id_):
     raw = struct.pack("=i4xi4xi4xI", id_, 28, 1, 9)
     assert TICK.encode(id=id_, count=9) == TICK.construct.build({"id": id_, "count": 9}) == raw
     assert TICK.decode(raw)._asdict() == {"id": id_, "error": 1, "count": 9}
@@ -59,7 +59,7 @@ def test_handshake_is_not_mistaken_for_a_request():
     assert wire.identify(MESSAGES, handshake.encode(max_msg_size=1)) is handshake
 
 
-def test_response_may_have_serial_number_0():
+def test_header_id_0_is_not_mistaken_for_an_error():
     """Elsewhere, a response with id 0 can mean that the request was refused."""
     assert wire.identify(MESSAGES, ACK.encode(id=0), from_server=True) is ACK
 

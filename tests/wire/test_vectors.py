@@ -86,7 +86,7 @@ def tupled(value: Any) -> Any:
 
 
 @parametrize(FAILURES)
-def test_recorded_error_has_valid_header(service: str, frame: Frame) -> None:
+def test_error_responses_from_corosync_are_parsed(service: str, frame: Frame) -> None:
     layout = require_layout(service, frame)
     assert message_id(frame.data) == layout.id
     assert len(frame.data) >= (layout.fixed_size or 0)
@@ -110,7 +110,7 @@ def test_shm_structure_round_trip(service: str, frame: Frame) -> None:
     assert declaration.build(declaration.parse(frame.data)) == frame.data
 
 
-def test_all_messages_are_recorded() -> None:
+def test_every_message_type_has_a_test_vector() -> None:
     """This covers every message that corosync 3.1.7 has."""
     recorded = {(service, frame.message) for service, frame in FRAMES}
     known = {

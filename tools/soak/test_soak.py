@@ -35,7 +35,7 @@ def events(*numbers: int) -> list[list[object]]:
 
 
 @pytest.mark.parametrize("numbers", [(0, 1, 2, 3, 4, 5), (2, 3, 4, 5), (2, 4, 5), (5,)])
-def test_recorded_history_may_start_mid_log(numbers: tuple[int, ...]) -> None:
+def test_checker_ignores_events_before_client_start(numbers: tuple[int, ...]) -> None:
     """A client that starts tracking late misses the earlier events, which is not a mismatch."""
     assert find_mismatch(events(*numbers), LOG, until=6, lost=False) is None
 
@@ -55,19 +55,19 @@ def test_lost_or_reordered_events_are_detected(numbers: tuple[int, ...], lost: b
     assert find_mismatch(events(*numbers), LOG, until=6, lost=lost)
 
 
-def test_event_log_check_tolerates_daemon_crash() -> None:
+def test_checker_allows_lost_event_if_daemon_crashed() -> None:
     assert find_mismatch(events(1, 2, 4), LOG, until=6, lost=True) is None
     # The daemon sent an event, but died before logging it.
     assert find_mismatch([*events(4, 5), ["quorum", "1.6", True, [1]]], LOG, until=6, lost=True) is None
 
 
-def test_exited_client_is_allowed_to_miss_events() -> None:
+def test_checker_ignores_events_after_client_exit() -> None:
     """A history is only compared with the events that were logged before the client exited."""
     assert find_mismatch(events(1, 2), LOG, until=3.5, lost=False) is None
     assert find_mismatch(events(1, 2), LOG, until=6, lost=False)
 
 
-def test_history_check_allows_repeated_first_event() -> None:
+def test_checker_allows_duplicate_of_initial_event() -> None:
     """A history may start with a ring that is announced again later."""
     assert find_mismatch(events(2, 2, 4, 5), LOG, until=6, lost=False, starts_early=True) is None
     assert find_mismatch(events(2, 2, 2, 4, 5), LOG, until=6, lost=False, starts_early=True)

@@ -173,7 +173,7 @@ async def test_hook_is_told_how_many_changes_it_missed(log: Path) -> None:
     assert log.read_text().splitlines() == ["stopped: 1"]
 
 
-async def test_status_is_unknown_without_quorum_provider(log: Path) -> None:
+async def test_hook_gets_unknown_without_quorum_provider(log: Path) -> None:
     async with simulated_cluster(nodes=1, provider="") as cluster, monitoring(cluster, LOG):
         await logged(log, "status: unknown")
 
@@ -334,7 +334,7 @@ def test_invalid_hook_options_are_usage_errors(arguments: list[str], complaint: 
 # --- the examples ---
 
 
-def test_floating_address_follows_quorum(start_daemon: StartDaemon, tmp_path: Path) -> None:
+def test_example_hook_holds_virtual_ip_while_quorate(start_daemon: StartDaemon, tmp_path: Path) -> None:
     daemon = start_daemon(Config())
 
     def has_address() -> bool:
@@ -386,7 +386,7 @@ def fake_ip(tmp_path: Path, log: Path) -> dict[str, str]:
         ("unknown", "", False, ""),
     ],
 )
-def test_floating_ip_example_picks_first_quorate_node(
+def test_example_hook_gives_virtual_ip_to_one_node(
     fake_ip: dict[str, str], log: Path, state: str, members: str, has: bool, done: str
 ) -> None:
     """Only the first node of a quorate partition holds the address."""
@@ -476,7 +476,7 @@ def test_systemd_unit_is_valid(tmp_path: Path) -> None:
     assert done.stderr == ""
 
 
-def test_hook_gets_same_variables_from_systemd() -> None:
+def test_systemd_unit_sets_all_hook_variables() -> None:
     """If monitor is killed, the unit runs the command with the variables that monitor would set."""
     unit = (ROOT / "contrib" / "votequorum-monitor@.service").read_text()
     told = dict(re.findall(r"(QUORUM_\w+)=(\S*)", unit))

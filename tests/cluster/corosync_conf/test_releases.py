@@ -93,7 +93,7 @@ def keys_in_3_1_10(content: bytes):
         *[(conf(f"ip_dscp: {value}"), True, False) for value in ["64", "-1", "08", "0x", "1_0", "EF"]],
     ],
 )
-def test_3_1_9_and_3_1_10_accept_different_files(content, starts, starts_with_3_1_10):
+def test_parser_follows_changes_in_corosync_3_1_10(content, starts, starts_with_3_1_10):
     assert (refusal(content, "3.1.9") == "", refusal(content, "3.1.10") == "") == (starts, starts_with_3_1_10)
 
 
@@ -120,7 +120,7 @@ def test_byte_0xa0_is_kept_inside_value():
     )
 
 
-def test_logging_daemon_corosync_sets_global_keys():
+def test_logging_options_for_corosync_itself_are_global():
     """Options in a logging_daemon section named corosync are stored directly under logging."""
     keys = keys_in_3_1_10(conf(after="logging {\nlogging_daemon {\nname: corosync\ndebug: on\n}\n}\n"))
     assert [name for name in keys if name.startswith("logging.")] == ["logging.debug"]

@@ -60,7 +60,7 @@ def test_first_of_two_config_errors_is_reported() -> None:
         ("ring0_addr: ", "10.0.0.3"),
     ],
 )
-def test_comment_after_value_is_explained_in_error(key: str, value: str) -> None:
+def test_error_explains_that_comments_need_their_own_line(key: str, value: str) -> None:
     before = key.partition("\n")[0] if "\n" in key else key + value
     text = conf(3).replace(before, f"{key}{value}  # note")
     with pytest.raises(ConfigurationError, match=f"on its own line; corosync reads '{value}  # note'"):
