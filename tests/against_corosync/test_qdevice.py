@@ -10,6 +10,7 @@ import subprocess
 import sys
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -288,18 +289,19 @@ def voting(node: Daemon, *arguments: str) -> Iterator[subprocess.Popen[str]]:
             process.kill()
 
 
-def casts(process: subprocess.Popen[str], count: int) -> tuple[float, float]:
-    """Wait for this many votes, then return the times around the last one."""
+def casts(process: subprocess.Popen[str], count: int) -> list[tuple[float, float]]:
+    """Wait for this many votes, then return the times before and after each one."""
     assert process.stdout
+    votes = []
     asked = 0.0
     for line in process.stdout:
         word, when = line.split()
         if word == "asked":
             asked = float(when)
         elif word == "cast":
-            count -= 1
-            if count == 0:
-                return asked, float(when)
+            votes.append((asked, float(when)))
+            if len(votes) == count:
+                return votes
     raise AssertionError("the voter has ended")
 
 
@@ -308,11 +310,15 @@ async def test_silent_device_vote_expires(start_daemon: StartDaemon, how: str) -
     """The vote expires after quorum.device.timeout."""
     single = start_daemon(Config(nodes=(Node(1),), device=device(TIMEOUT)))
     with voting(single, *(["4"] if how == "hangs" else [])) as process:
-        before, after = casts(process, 4)
+        votes = casts(process, 4)
         if how != "hangs":
             process.send_signal(signal.SIGKILL if how == "killed" else signal.SIGSTOP)
-        [lost] = eventually(lambda: log_times(single, "lost contact with quorum device device"))
-        assert lost >= before + TIMEOUT - TICKS
+        before, after = votes[-1]
+        losses = partial(log_times, single, "lost contact with quorum device device")
+        lost, *_ = eventually(lambda: [moment for moment in losses() if moment >= before + TIMEOUT - TICKS])
+        # If the voter was stalled, an earlier vote has expired too. But no vote may expire early.
+        for moment in losses():
+            assert all(moment >= asked + TIMEOUT - TICKS for asked, cast in votes if cast < moment)
         # Up to one more vote may have been cast before the signal arrived.
         assert lost <= after + TIMEOUT + SLACK
         async with watch(single) as (one,):
@@ -698,7 +704,7 @@ async def test_default_timeout_matches_corosync(start_daemon: StartDaemon) -> No
     """Repeat `test_silent_device_vote_expires` with the default, which `test_schedule` checks."""
     node = start_daemon(Config(nodes=(Node(1),), device=Device(model="votequorum-ipc", votes=1)))
     with voting(node) as process:
-        before, after = casts(process, 1)
+        [(before, after)] = casts(process, 1)
         process.kill()
     with trio.fail_after(Timeouts().timeout + DEADLINE):
         while not (lost := log_times(node, "lost contact with quorum device device")):

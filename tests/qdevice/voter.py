@@ -19,18 +19,21 @@ from votequorum_ipc.qdevice import Ballot, View, run_qdevice
 
 
 async def main(name: str, hang_after: float) -> None:
-    asked = 0
+    cast = 0
 
     async def vote(_: View) -> bool:
-        nonlocal asked
-        asked += 1
         _say("asked")
-        if asked > hang_after:
+        if cast >= hang_after:
             await trio.sleep_forever()
         return True
 
     def report(ballot: Ballot) -> None:
-        _say("cast" if ballot.vote else "failed")
+        nonlocal cast
+        if ballot.vote:
+            cast += 1
+            _say("cast")
+        else:
+            _say("failed")
 
     await run_qdevice(name, vote, 0.2, report=report)
 
