@@ -29,6 +29,7 @@ from votequorum_ipc import (
     Library,
     MembershipChanged,
     NodeInfo,
+    NodeVotesChanged,
     Quorum,
     QuorumChanged,
     QuorumState,
@@ -244,6 +245,29 @@ async def test_status_omits_node_that_leaves_mid_query(
     async with simulated_cluster(2, provider="") as cluster, open_follower(cluster.address(1)) as follower:
         monkeypatch.setattr(Quorum, "getquorate", overtaken)
         assert [member.node_id for member in (await follower.read()).members] == [1]
+
+
+async def test_discarded_first_query_is_not_baseline(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Node 3 leaves before the first status is returned, so its votes must be reported when it rejoins."""
+    is_intact = ring_check.RingCheck.is_intact
+    steps = [lambda: cluster.kill(3)]
+
+    async def overtaken(*args: Any) -> bool:
+        if steps:
+            steps.pop()()
+            await trio.testing.wait_all_tasks_blocked()
+        return await is_intact(*args)
+
+    monkeypatch.setattr(ring_check.RingCheck, "is_intact", overtaken)
+    changes: list[Change] = []
+    async with (
+        simulated_cluster(3) as cluster,
+        open_follower(cluster.address(1), record=changes.append) as follower,
+    ):
+        assert [member.node_id for member in (await follower.read()).members] == [1, 2]
+        cluster.up(3)
+        assert [member.node_id for member in (await follower.read()).members] == [1, 2, 3]
+    assert NodeVotesChanged(3, 1) in changes
 
 
 async def test_cluster_status_propagates_connection_errors(

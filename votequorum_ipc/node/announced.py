@@ -253,6 +253,9 @@ class Announced:
             own: The `getinfo` result for the local node.
             infos: The `getinfo` result for each member.
         """
+        if not self.started:
+            # Forget the nodes of a discarded query. Only the first returned status is the baseline.
+            self._polled.clear()
         self._set_expected_votes(own.node_expected_votes)
         for info in infos:
             if info is not None:
