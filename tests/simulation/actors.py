@@ -88,6 +88,9 @@ class Watching:
     async def conclude(self) -> None:
         """Check that a query now returns the true state."""
         world, program = self.world, self.program
+        if program.kind is Kind.FOLLOW:
+            # The cancelled `anext` may have saved changes, which only the iterating task receives.
+            self.watcher._continue_iteration(trio.lowlevel.current_task())
         for _ in range(CONCLUDING):
             question = world.question(program.node)
             view = await self.watcher.current()
