@@ -31,6 +31,8 @@ def test_random_cluster_scenario_keeps_invariants(number: int) -> None:
 REGRESSION_SEEDS = {
     7_000_280: "a reload excluded a device that was about to register again, and its name stayed registered",
     30_000_074: "two other nodes changed between their answers, and a view had one before and one after",
+    787_522_781: "the claims missed the changes that a cancelled anext had saved",
+    900_104_758: "the claims missed a former member from a first status that a cancelled call had read",
 }
 """Seeds that have found a bug in the past."""
 
@@ -64,7 +66,7 @@ def test_seeds_give_different_traces() -> None:
 FOUND_AT = {
     "a view keeps the last known state": 1,
     "announcements during a query are not seen": 0,
-    "a status mixes two moments": 66,
+    "a status mixes two moments": 23_000_074,
     "every seventh change is lost": 52,
     "a change is reported twice": 5,
     "a cancelled query loses changes": 47,
