@@ -266,7 +266,7 @@ async def test_shutdown_raises_unless_clients_agree(
     assert node.alive
 
 
-async def test_client_has_no_veto_after_trackstop(start_daemon: StartDaemon) -> None:
+async def test_client_cannot_veto_shutdown_after_trackstop(start_daemon: StartDaemon) -> None:
     if installation.version() < (3, 1, 1):
         pytest.skip("tracking shutdowns requires corosync 3.1.1")
     node = start_daemon(Config())
@@ -279,7 +279,7 @@ async def test_client_has_no_veto_after_trackstop(start_daemon: StartDaemon) -> 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 @pytest.mark.parametrize("responds", [False, True])
-async def test_trackstop_response_is_optional(monkeypatch, transport, responds):
+async def test_trackstop_works_if_daemon_never_responds_to_it(monkeypatch, transport, responds):
     """corosync 3.1.1 and 3.1.2 don't respond. Later calls must still get their own responses."""
     if not responds:
         silent = Route(wire.TRACKSTOP, lambda *_: None)

@@ -185,7 +185,7 @@ async def test_finalize_does_not_corrupt_message_in_flight(dropping):
             assert await next_message(receiver) == message
 
 
-async def test_concurrent_finalize_leaves_no_gap_in_messages():
+async def test_messages_stay_in_order_if_another_task_closes():
     """`finalize` discards events, so another task must not get any later ones."""
     received = []
 
@@ -330,7 +330,7 @@ async def test_close_times_out_if_mcast_is_undelivered(held, monkeypatch):
                 await cpg.mcast(b"never")
 
 
-async def test_exception_closes_handle_without_flushing(held):
+async def test_exception_in_with_block_does_not_wait_for_delivery(held):
     """We couldn't report a loss anyway, and Ctrl-C must not wait for the cluster."""
     async with simulated_cluster(1) as cluster:
         with pytest.raises(KeyError):  # noqa: PT012
@@ -342,7 +342,7 @@ async def test_exception_closes_handle_without_flushing(held):
 
 
 @pytest.mark.parametrize("size", [1, 10_000])
-async def test_close_does_not_hang_after_low_level_reads(size):
+async def test_close_does_not_hang_if_connection_was_read_directly(size):
     """The handle must not wait for events that the program has taken from `Cpg.connection`."""
     async with simulated_member() as cpg:
         await cpg.connection.next_event()

@@ -85,7 +85,7 @@ async def test_version_is_read_from_connected_daemon(start_daemon, shm_daemon):
             assert (await cfg.node_status_get(1)).nodeid == 1
 
 
-async def test_connected_socket_skips_corosync_version_check(shm_daemon):
+async def test_client_accepts_an_already_connected_socket(shm_daemon):
     """A client that is given a connected socket has no address at which to check the version."""
     async with Quorum.initialize(address=shm_daemon.connect("quorum")) as quorum:
         assert await quorum.getquorate()

@@ -20,6 +20,12 @@ from votequorum_ipc.types import (
 )
 
 
+def test_node_state_enum_accepts_unknown_number() -> None:
+    state = NodeState(0)
+    assert (state, state.name, state.value) == (0, "UNKNOWN_0", 0)
+    assert NodeState(7) == NodeState(7)
+
+
 def test_getinfo_flags_keep_unrecognized_bits() -> None:
     assert InfoFlags(1 << 20 | 2).value == 1 << 20 | 2
 
@@ -43,7 +49,7 @@ def test_unknown_flag_bits_do_not_leak_memory(flags: type[OpenFlag]) -> None:
     assert len(flags._value2member_map_) - remembered <= len(flags)
 
 
-async def test_bad_trackstart_flags_do_not_leak_in_simulator() -> None:
+async def test_bad_trackstart_flags_do_not_leak_simulator_memory() -> None:
     """A client that keeps sending new flag values must not grow the simulator's memory."""
     async with simulated_cluster(1) as cluster, await Votequorum.initialize(address=cluster.address(1)) as vq:
         await vq.trackstart(flags=TrackFlags.CURRENT)

@@ -131,7 +131,7 @@ def test_plugin_is_in_wheel() -> None:
         assert f"{module}.py" in wheel["only-include"]
 
 
-def test_passing_both_config_and_options_raises() -> None:
+def test_simulator_rejects_config_plus_quorum_keywords() -> None:
     import trio
 
     from votequorum_ipc.cluster import ClusterConfig

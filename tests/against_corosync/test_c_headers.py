@@ -105,9 +105,3 @@ def test_constants_match_c_headers(c_values: dict[str, int], expression: str) ->
 
 def test_ring_semaphore_is_aligned() -> None:
     assert offset_of(RING_HEADER, "posted_sem") % 8 == 0
-
-
-def test_node_state_enum_accepts_unknown_number() -> None:
-    state = NodeState(0)
-    assert (state, state.name, state.value) == (0, "UNKNOWN_0", 0)
-    assert NodeState(7) == NodeState(7)

@@ -170,7 +170,7 @@ async def compare_settled(real: Daemon, ours: Host, *commands: Argv) -> None:
     ],
     ids=["plain", "two_node", "tie_breaker", "last_man_standing", "device"],
 )
-async def test_tools_print_same_output_for_simulator(
+async def test_tool_output_on_simulator_matches_real_corosync(
     start_daemon: StartDaemon, host: Host, config: Config, transport: Transport
 ) -> None:
     """The output is compared before and after each change to the votes."""

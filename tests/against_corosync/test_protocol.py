@@ -164,7 +164,7 @@ def test_libqb_client_truncates_some_shm_files(shm_daemon: Daemon) -> None:
         assert sizes == {"request": whole, "response": cut, "event": cut}
 
 
-def test_socket_signals_events_but_not_responses(shm_daemon: Daemon) -> None:
+def test_socket_is_readable_for_events_but_not_responses(shm_daemon: Daemon) -> None:
     with RawConnection(shm_daemon) as bare:
         bare.socket.setblocking(False)
         bare.send(GETINFO)
@@ -458,7 +458,7 @@ def test_cmap_keys_iterate_in_byte_order(start_daemon: StartDaemon) -> None:
 
 
 @pytest.mark.skipif(sys.byteorder == "big", reason="the value of a sem_t is its second word there")
-def test_sem_post_on_minus_one_corrupts_adjacent_word() -> None:
+def test_libc_sem_post_is_unsafe_on_a_negative_count() -> None:
     """sem_post() on a count of -1 overflows into the next word, the flow control level."""
     sent_and_level = ctypes.create_string_buffer(struct.pack("=ii", -1, 0), SEM_T_SIZE)
     assert ctypes.CDLL(None).sem_post(sent_and_level) == 0

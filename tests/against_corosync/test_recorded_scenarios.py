@@ -59,7 +59,7 @@ def default_order(members: tuple[int, ...]) -> tuple[int, ...]:
     return members[first:] + members[:first]
 
 
-def test_simulated_nodes_send_in_recorded_order() -> None:
+def test_node_order_during_sync_matches_real_cluster() -> None:
     rings = {ring for recording in RECORDED for step in recording.rings for ring in step}
     assert {len(ring.members) for ring in rings} == {1, 2, 3}
     assert [ring for ring in rings if ring.senders != default_order(ring.members)] == []

@@ -41,7 +41,7 @@ def test_text_around_the_table_is_preserved(tmp_path: Path) -> None:
 
 
 @pytest.mark.thorough
-def test_quick_option_runs_every_benchmark(real_corosync: None) -> None:
+def test_every_benchmark_runs_without_error(real_corosync: None) -> None:
     argv = [sys.executable, "-m", "bench", "--quick"]
     done = subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, timeout=100, check=False)
     assert done.returncode == 0, done.stderr

@@ -302,7 +302,7 @@ def test_generated_clients_are_up_to_date() -> None:
 
 
 @pytest.mark.parametrize(("theirs", "ours"), CLASSES)
-def test_client_classes_have_source_and_type_hints(theirs: type, ours: type) -> None:
+def test_clients_can_be_inspected_like_normal_classes(theirs: type, ours: type) -> None:
     """Each client is an ordinary class in its own module, with source code and type hints."""
     assert ours.__module__ == f"votequorum_ipc.blocking.{theirs.__name__.lower()}"
     assert inspect.getsource(ours).startswith(f"class {theirs.__name__}(")

@@ -49,7 +49,7 @@ def test_incomplete_search_is_inconclusive() -> None:
     assert shown["split brain"] == list(split.not_looked_at) != []
 
 
-def test_search_stops_at_split_brain() -> None:
+def test_states_after_a_split_brain_are_not_explored() -> None:
     """The search stops at a split brain, and the other verdicts list that as an omission."""
     flapping = verdict(check(ClusterConfig.of(3, two_node=True)), "flapping")
     assert (flapping.outcome, flapping.not_looked_at) == (
@@ -71,7 +71,7 @@ def test_search_tries_multiway_partitions() -> None:
     assert Search(successors, [FLAPPING], Bounds()).run().found
 
 
-def test_report_explains_why_quorum_can_flap() -> None:
+def test_quorum_can_flap_with_wait_for_all() -> None:
     """The report must mention that the outcome depends on which node sends its state first."""
     flapping = verdict(check(ClusterConfig.of(3, wait_for_all=True)), "flapping")
     assert flapping.outcome is Reachability.HAPPENS

@@ -118,7 +118,7 @@ def test_optimized_search_misses_no_states(name: str) -> None:
 
 @pytest.mark.parametrize("walks", [2, pytest.param(15, marks=pytest.mark.thorough)])
 @pytest.mark.parametrize("name", CONFIGS)
-def test_search_steps_agree_with_cluster_model(name: str, walks: int) -> None:
+def test_explored_paths_can_be_replayed_in_simulator(name: str, walks: int) -> None:
     """Replay random paths in the full model, without snapshots, and check that every step matches."""
     whole = HealthyCluster(*CONFIGS[name])
     successors, chance = Successors(whole), random.Random(name)
@@ -132,7 +132,7 @@ def test_search_steps_agree_with_cluster_model(name: str, walks: int) -> None:
 
 
 @each_config
-def test_search_finds_no_problem_that_is_impossible(name: str) -> None:
+def test_search_reports_no_false_positives(name: str) -> None:
     """The search must not find a problem that `ruled_out` has proved impossible."""
     whole = HealthyCluster(*CONFIGS[name])
     reasons = ruled_out(whole)

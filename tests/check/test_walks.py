@@ -22,7 +22,7 @@ def test_safe_config_passes_split_brain_check(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", SAFE)
-def test_safe_config_has_no_split_brain_in_model(name: str) -> None:
+def test_random_faults_cannot_split_brain_a_safe_config(name: str) -> None:
     walk_in_model(SAFE[name], 120, name)
 
 

@@ -87,7 +87,7 @@ def test_first_line_is_summary(tmp_path: Path) -> None:
     assert bad.startswith("survives any single failure; split brain possible: see below\n")
 
 
-def test_report_reflects_corosync_8_bit_quorum_overflow(tmp_path: Path) -> None:
+def test_quorum_above_255_wraps_around_as_in_corosync(tmp_path: Path) -> None:
     """With 600 expected votes, the quorum of 301 wraps around to 45."""
     text = conf(3).replace("nodeid: ", "quorum_votes: 200\n        nodeid: ")
     assert "Expected votes 600: quorum is 45 votes." in run("--no-remedies", write(tmp_path, text)).stdout

@@ -98,7 +98,7 @@ async def test_warns_of_split_brain_with_two_node() -> None:
     assert re.search(rf"^Missing: +{re.escape(said)}$", status.stdout, re.MULTILINE)
 
 
-async def test_empty_name_does_not_excuse_a_missing_node() -> None:
+async def test_missing_node_is_reported_even_if_it_has_no_name() -> None:
     """An empty --off value must not match nodes that have no name."""
     nodes = tuple(NodeConfig(number, 1, "") for number in (1, 2, 3))
     async with simulated_cluster(config=ClusterConfig(nodes=nodes)) as cluster:

@@ -12,7 +12,7 @@ from tests.running.support import Run
 WORKS = ["--", "sh", "-c", "echo works; exec sleep 1000"]
 
 
-def test_command_stops_on_isolation_or_hang(cluster3: Cluster) -> None:
+def test_child_is_stopped_if_node_is_isolated_or_frozen(cluster3: Cluster) -> None:
     with Run(cluster3[1].host, *WORKS) as run:
         run.expect_stdout("works")
         cluster3.isolate(1)

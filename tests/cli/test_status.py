@@ -59,7 +59,7 @@ def test_failure_tolerance_is_reported(cluster3: Cluster) -> None:
     assert margin == {"nodes": 1, "fatal": [2, 3], "alone": [], "device": None}
 
 
-def test_status_reports_that_tie_breaker_is_critical(start_cluster: StartCluster) -> None:
+def test_status_names_node_whose_failure_loses_quorum(start_cluster: StartCluster) -> None:
     options: dict[str, str | int] = {"auto_tie_breaker": 1, "auto_tie_breaker_node": "2 1"}
     cluster = start_cluster(Config(nodes=(Node(1), Node(2)), quorum=options))
     assert status(cluster[1])["margin"]["alone"] == [2]

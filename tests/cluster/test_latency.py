@@ -57,7 +57,7 @@ def test_setvotes_reaches_peers_after_a_delay() -> None:
     assert (info(cluster, 1, 2).node_votes, info(cluster, 2, 2).node_votes) == (2, 2)
 
 
-def test_client_disconnect_does_not_abort_registration() -> None:
+def test_qdevice_register_completes_if_client_disconnects() -> None:
     """The registration still takes effect, and no response is sent."""
     cluster = started(DEVICE, Latency(seed=1))
     conn = client(cluster)

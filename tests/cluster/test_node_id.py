@@ -22,5 +22,5 @@ from votequorum_ipc.wire import cpg, votequorum
     ],
     ids=lambda value: type(value).__name__,
 )
-def test_node_id_attribute_has_two_spellings(value):
+def test_nodeid_is_also_available_as_node_id(value):
     assert value.node_id == value.nodeid == 7

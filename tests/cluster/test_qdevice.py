@@ -277,7 +277,7 @@ def test_slow_device_delays_events_on_other_nodes() -> None:
     assert [type(event) for event in done] == [QuorumNotification]
 
 
-def test_qdevice_that_does_not_poll_times_out_in_sync() -> None:
+def test_sync_ends_after_timeout_if_qdevice_never_polls() -> None:
     cluster = pair()
     live_device(cluster, 1)
     cluster.kill(2)
@@ -289,7 +289,7 @@ def test_qdevice_that_does_not_poll_times_out_in_sync() -> None:
     assert InfoFlags.QDEVICE_ALIVE not in info(cluster, 1).flags
 
 
-def test_idle_device_does_not_delay_membership_change() -> None:
+def test_sync_does_not_wait_for_device_that_never_polled() -> None:
     """The device is registered, but has never polled."""
     cluster = pair()
     register(cluster, 1)
@@ -352,17 +352,17 @@ def device_votes(cluster: Cluster) -> list[int]:
     return [info(cluster, nodeid).qdevice_votes for nodeid in cluster.nodes]
 
 
-def test_higher_qdevice_votes_win_when_partitions_merge() -> None:
+def test_increase_of_qdevice_votes_spreads_to_all_nodes() -> None:
     """When a partition heals, the rejoining node adopts the higher number of device votes."""
     assert device_votes(split_and_set(1, to=2)) == [2, 2, 2, 2, 2]
 
 
-def test_quorate_node_does_not_accept_fewer_qdevice_votes() -> None:
+def test_decrease_of_qdevice_votes_can_be_lost_on_rejoin() -> None:
     """Node 3 speaks first, so node 1 is quorate when its own message arrives."""
     assert device_votes(split_and_set(2, to=1)) == [2, 2, 2, 2, 2]
 
 
-def test_only_inquorate_node_accepts_fewer_qdevice_votes() -> None:
+def test_decrease_of_qdevice_votes_can_spread_on_rejoin() -> None:
     """The device's votes decrease only on an inquorate node that hears from a quorate node.
 
     Node 1 announces the old, higher votes, and quorate nodes always accept an increase.

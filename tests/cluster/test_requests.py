@@ -203,7 +203,7 @@ def test_track_current_flag_does_not_subscribe() -> None:
     assert sent_to(client, cluster.kill(2)) == []
 
 
-def test_second_trackstart_does_not_change_context() -> None:
+def test_events_carry_context_value_of_first_trackstart() -> None:
     """The state is resent with the new context, but later events carry the first context."""
     cluster = cluster_of(2)
     client = tracker(cluster, 1, context=1)
@@ -241,7 +241,7 @@ def test_node_list_is_in_corosync_insertion_order() -> None:
     assert [node.nodeid for node in cluster.node(4).votequorum.db.states()] == [1, 2, 3, 4]
 
 
-def test_clients_are_notified_in_reverse_order() -> None:
+def test_newest_client_receives_events_first() -> None:
     cluster = cluster_of(2)
     first, second = tracker(cluster, 1), tracker(cluster, 1)
     assert [conn for conn, _ in cluster.kill(2)] == [second, first, second, first]
@@ -501,7 +501,7 @@ def test_wait_for_all_status_is_0_once_all_join() -> None:
     assert runtime(cluster, 1)["wait_for_all_status"] == RuntimeValue(ValueType.UINT8, 0)
 
 
-def test_quorum_options_add_runtime_cmap_keys() -> None:
+def test_runtime_cmap_keys_reflect_quorum_options() -> None:
     breaker = runtime(cluster_of(2, auto_tie_breaker=(2, 1), expected_votes_tracking=True), 1)
     assert breaker["atb_type"] == RuntimeValue(ValueType.UINT32, 3)
     assert breaker["ev_tracking_barrier"] == RuntimeValue(ValueType.UINT32, 2)

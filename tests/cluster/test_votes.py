@@ -326,7 +326,7 @@ def test_expected_votes_are_stored_on_disk() -> None:
 
 
 @pytest.mark.parametrize(("tracking", "expected", "quorum"), [(False, 3, 2), (True, 5, 3)])
-def test_setexpected_cannot_go_below_tracked_votes(tracking: bool, expected: int, quorum: int) -> None:
+def test_setexpected_obeys_expected_votes_tracking_option(tracking: bool, expected: int, quorum: int) -> None:
     """With expected_votes_tracking, setexpected succeeds but cannot go below the stored value."""
     cluster = cluster_of(5, expected_votes_tracking=tracking)
     cluster.kill(4, 5)

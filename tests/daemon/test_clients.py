@@ -208,7 +208,7 @@ async def test_device_expires_when_polling_stops(pair: SimulatedCluster) -> None
     assert (await vq.getinfo()).qdevice_name == ""
 
 
-async def test_simulated_time_can_follow_trio_clock(
+async def test_device_times_out_as_the_trio_clock_advances(
     pair: SimulatedCluster, autojump_clock: trio.testing.MockClock
 ) -> None:
     vq = await pair.connect(1)

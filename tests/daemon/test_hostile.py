@@ -529,7 +529,7 @@ def unread(sock: socket.socket) -> int:
     return int(struct.unpack("i", fcntl.ioctl(sock, termios.TIOCOUTQ, bytes(4)))[0])
 
 
-async def test_server_tolerates_request_that_is_announced_late(hostile: HostileClient) -> None:
+async def test_server_tolerates_a_delayed_notification_byte(hostile: HostileClient) -> None:
     """The server handles both requests on the first notification byte, so the second byte arrives late."""
     ring = Ring.open(hostile.response.request, hostile.response.max_msg_size)
     assert ring.write(GETINFO)

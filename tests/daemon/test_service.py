@@ -36,7 +36,7 @@ async def ping(service):
 @pytest.mark.parametrize(
     ("name", "value"), [("busy", {"worker"}), ("busy", 1), ("busy", print), ("is_paused_for", 1.5)]
 )
-async def test_subclass_may_reuse_base_attribute_names(name, value):
+async def test_user_attributes_do_not_clash_with_service_internals(name, value):
     """The base class took these names after it had been released."""
     service = Ping()
     setattr(service, name, value)

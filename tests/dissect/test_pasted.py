@@ -253,7 +253,7 @@ def test_consecutive_dumps_are_parsed_separately():
     assert [found.data for found in pasted(HEXDUMP + HEXDUMP)] == [REQUEST, REQUEST]
 
 
-def test_repeated_hexdump_lines_have_a_size_limit():
+def test_hexdump_with_huge_offset_does_not_exhaust_memory():
     """A `*` line repeats the previous line up to the next offset, but only within `MAX_BYTES`."""
     found = pasted("00000000  01 02 03 04 05 06 07 08\n*\nffffffffff  01 02\n")
     assert sum(len(each.data) for each in found) < MAX_BYTES

@@ -50,12 +50,12 @@ def test_pytest_output_matches_page(tmp_path):
         assert " ".join(line.removeprefix("E").split()) in output
 
 
-def test_fixed_leader_election_tolerates_a_hung_node():
+def test_example_keeps_a_single_leader_if_a_node_hangs():
     """Replay the counterexample in which node 1 hangs."""
     assert leaders_under(NAIVE + FIX, [("pause", 1)]) == {1}
 
 
-def test_leader_election_is_unsafe_without_a_delay():
+def test_example_has_two_leaders_unless_new_leader_waits():
     """Detecting a hang is not enough: two leaders remain if the majority restarts."""
     majority_restarts = [("partition", (1,)), ("kill", 2), ("kill", 3), ("up", 2), ("up", 3)]
     without_hold_off = FIX.replace("> hold_off", "> 0")

@@ -35,7 +35,7 @@ def prompts(monkeypatch):
     return prompts
 
 
-def test_passphrase_is_reused_after_renewal(renew, prompts):
+def test_reloading_certificate_does_not_prompt_again(renew, prompts):
     warnings = []
     certificates = Certificates(*renew("example"), None, warnings.append)
     first = certificates.context()

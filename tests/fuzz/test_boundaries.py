@@ -66,7 +66,7 @@ def test_generated_server_faults_are_varied():
     assert len(set(faults)) > 0.6 * len(faults)
 
 
-def test_requests_with_variable_header_id_are_generated():
+def test_requests_without_a_fixed_message_id_are_fuzzed():
     serial = wire.ServiceMessages("serial")
     serial.request("ask", None, "n" / c.Int64un)
     stop = serial.request("stop", None, c.Const(b"stop"))

@@ -27,7 +27,7 @@ def test_documented_counterexample_is_current() -> None:
     assert eval(call, shown) == eval(case, shown)
 
 
-def test_classes_in_cases_module_are_documented() -> None:
+def test_all_generated_input_classes_are_documented() -> None:
     page = (ROOT / "docs" / "reference" / "api" / "strategies.md").read_text()
     documented = set(
         re.findall(r"^\.\. auto\w+:: votequorum_ipc\.strategies\.(?:cases\.)?(\w+)$", page, re.M)
@@ -37,7 +37,7 @@ def test_classes_in_cases_module_are_documented() -> None:
     assert names - documented == set()
 
 
-def test_example_imports_do_not_collide_with_pathlib() -> None:
+def test_examples_do_not_redefine_the_name_path() -> None:
     page = (ROOT / "docs" / "howto" / "fuzz-your-own.md").read_text()
     names: dict[str, Any] = {"Path": Path}
     exec("\n".join(re.findall(r"^from .*", page, re.M)), names)

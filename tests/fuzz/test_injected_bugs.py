@@ -170,7 +170,7 @@ def test_calls_fail_if_server_quits_after_handshake(transport: Any) -> None:
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 @pytest.mark.parametrize("way", ["request", "response", "event"])
-def test_truncated_ring_file_raises_message_error(transport: Any, way: str) -> None:
+def test_client_detects_a_truncated_ring_buffer_file(transport: Any, way: str) -> None:
     [target] = hostile_server.TARGETS
     cut = Damage(way, RingLie("length", "data", 0))
     with target.session():

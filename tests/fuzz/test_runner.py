@@ -154,7 +154,7 @@ def test_fuzzing_continues_after_failure(tmp_path: Path) -> None:
     assert text.startswith("# from now on 1000 is known\n")
 
 
-def test_stored_failure_replays_even_if_bug_is_known(tmp_path: Path) -> None:
+def test_replay_ignores_the_list_of_suppressed_bugs(tmp_path: Path) -> None:
     report = fuzz(target(Learning), minutes=1, cases=100, directory=tmp_path)
     session = Learning()
     session.known.update(range(10_001))
@@ -230,7 +230,7 @@ def test_flaky_failure_reports_frequency(tmp_path: Path) -> None:
     assert again.saved.failed in (2, 3)
 
 
-def test_deadline_interrupts_failure_analysis(tmp_path: Path, deadline: clock.Deadline) -> None:
+def test_time_limit_also_applies_while_shrinking(tmp_path: Path, deadline: clock.Deadline) -> None:
     class Dawdling(Learning):
         def learn(self, case: int, until: float) -> tuple[int, str]:
             expire(deadline)
@@ -292,7 +292,7 @@ def unraisable(monkeypatch: pytest.MonkeyPatch) -> list[type[BaseException]]:
 
 
 @pytest.mark.parametrize("expected", [clock.OutOfTime, clock.Hangs])
-def test_time_limit_is_enforced_inside_a_destructor(expected, unraisable) -> None:
+def test_time_limit_works_during_garbage_collection(expected, unraisable) -> None:
     """The alarm can also fire in a garbage collector callback, such as the one that hypothesis installs."""
     deadline = clock.Deadline()
 
@@ -364,7 +364,7 @@ def test_input_that_kills_the_fuzzer_is_saved(tmp_path: Path) -> None:
     assert int(text.rpartition("CASE = ")[2]) >= 1000
 
 
-def test_parallel_fuzzer_is_not_mistaken_for_a_crash(tmp_path: Path) -> None:
+def test_two_fuzz_runs_can_share_a_directory(tmp_path: Path) -> None:
     """The in-progress file of another fuzz run only counts as a crash once that process has exited."""
     directory = tmp_path / "numbers"
     directory.mkdir()

@@ -231,7 +231,7 @@ def test_generated_test_data_is_not_repetitive() -> None:
 
 
 @pytest.mark.thorough
-def test_failing_server_script_shrinks_to_one_step() -> None:
+def test_server_misbehavior_shrinks_to_a_single_action() -> None:
     script = shrunk(server_scripts(), lambda script: any(isinstance(a, Damage) for a in script.actions), 1)
     assert len(script.actions) == 1
     assert script == ServerScript("shm", actions=script.actions)

@@ -108,7 +108,7 @@ def test_correct_server_passes(c_server, transport):
     check()
 
 
-def test_unaligned_request_is_not_a_false_positive(c_server):
+def test_correct_server_passes_with_unaligned_request(c_server):
     """libqb itself misaligns a request that follows one with an odd size."""
     odd_size = Send(0, GETINFO.data + bytes(4))
     check_server(command(c_server, "shm", "none"), ADDRESS, (CONNECT, odd_size, GETINFO))

@@ -199,7 +199,7 @@ def test_recorded_traffic_can_be_used_as_a_fuzz_seed():
     assert dataclasses.replace(steps[0], service="cmap").declaration is None
 
 
-def test_redeclared_builtin_service_keeps_health_check():
+def test_health_check_works_for_user_defined_quorum_service():
     """A custom declaration named "quorum" still gets the health check of the built-in service."""
     mine = wire.ServiceMessages("quorum")
     failure = Reply(Frame("quorum", "getquorate response", {"error": 12, "quorate": 0}))

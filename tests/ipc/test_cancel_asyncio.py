@@ -343,7 +343,7 @@ async def test_request_succeeds_after_task_group_error(server_thread: ServerThre
 
 
 @all_backends(without=ASYNCIO_ONLY)
-async def test_late_cancellation_reverts_the_side_effect(
+async def test_cancelled_request_is_reverted_even_if_answered(
     server_thread: ServerThread, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Another task is waiting for an event and performs the I/O."""

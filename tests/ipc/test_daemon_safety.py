@@ -61,7 +61,7 @@ async def test_disconnect_is_deferred_until_daemon_responds(transport):
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 @all_backends()
-async def test_pending_registration_is_reverted_at_exit(transport):
+async def test_client_exit_reverts_pending_qdevice_registration(transport):
     def answer_once_exit_waits():
         eventually(lambda: exchange._unanswered[0].undo)
         clients.append(len(server.service.clients))
@@ -80,7 +80,7 @@ async def test_pending_registration_is_reverted_at_exit(transport):
 
 
 @all_backends()
-async def test_completed_registration_survives_process_exit():
+async def test_client_exit_keeps_completed_qdevice_registration():
     """Another client may rely on the registration by the time that the process exits."""
     with threaded_server("shm") as server:
         await close_with_deferred_request(server)
@@ -130,7 +130,7 @@ async def test_socket_lingers_until_daemon_reads_request(socket_daemon):
     eventually(is_released)
 
 
-async def test_process_exit_waits_for_a_stalled_daemon(socket_daemon, monkeypatch):
+async def test_exiting_client_waits_for_its_pending_request(socket_daemon, monkeypatch):
     """A stalled daemon would execute the request later, and send the response to another client."""
 
     def sleep(_):

@@ -172,7 +172,7 @@ def test_response_after_one_minute_is_received(
 
 
 @pytest.mark.parametrize("backend_name", CLOCKED_RUNNERS)
-def test_slow_call_tolerates_inaccurate_ioctl_result(
+def test_slow_response_is_still_received_after_kernel_race(
     server_thread: ServerThread, backend_name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The kernel may still count a notification byte that the service has already read."""

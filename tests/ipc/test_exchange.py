@@ -197,7 +197,7 @@ def test_number_of_requests_in_flight_is_limited(calls: int) -> None:
     assert it.sends() == ([b"y"] if calls == 1 else [])
 
 
-def test_later_requests_wait_for_cluster_wide_call() -> None:
+def test_nothing_is_pipelined_behind_a_slow_call() -> None:
     """A `deferred` call, which may have to wait for other nodes, holds back later calls."""
     it = subject()
     it.call(b"before")
@@ -341,7 +341,7 @@ def test_side_effects_of_cancelled_calls_are_reverted() -> None:
     assert (calls[2].response, it.error) == (b"3", None)
 
 
-def test_late_cancellation_reverts_the_side_effect() -> None:
+def test_cancelled_call_is_reverted_even_if_answered() -> None:
     it = subject()
     call, other = it.call(b"a", undo=undoing), it.call(b"b", undo=undoing)
     it.send()
@@ -360,7 +360,7 @@ def failing(_: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("undo", [lambda _: None, failing, None])
-def test_cancelling_call_without_rollback_sends_nothing(undo: Undo | None) -> None:
+def test_cancelling_a_plain_call_sends_no_further_request(undo: Undo | None) -> None:
     """The `undo` function may be missing, return None or raise."""
     it = subject()
     answered, under_way = it.call(b"a", undo=undo), it.call(b"b", undo=undo)

@@ -263,7 +263,7 @@ def test_setuid_root_client_rejects_non_root_server(
         check_server(Credentials(7, 1000, 1000), WHERE, None, is_default_address=True)
 
 
-def test_server_running_as_overflow_uid_is_rejected(
+def test_server_of_unknown_user_is_rejected_without_procfs(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Without /proc, the overflow uid might stand for any unmapped user."""

@@ -23,7 +23,7 @@ def test_non_corosync_error_does_not_blame_corosync():
     assert "corosync" not in str(error)
 
 
-async def test_error_for_absent_pacemaker_omits_corosync():
+async def test_connect_error_for_pacemaker_does_not_say_corosync():
     async with simulated_cluster(1) as cluster:
         with pytest.raises(Library, match="nothing is listening") as caught:
             async with connect("cib_ro", address=cluster.address(1)):
@@ -45,7 +45,7 @@ def test_misspelled_service_gets_suggestion():
 
 
 @pytest.mark.parametrize("number", [errno.EACCES, errno.EAGAIN, errno.EMFILE])
-def test_error_text_for_pacemaker_omits_corosync(number):
+def test_access_error_for_pacemaker_does_not_say_corosync(number):
     assert "corosync" not in str(diagnosis.refusal("cib_ro", "it", number))
 
 

@@ -87,7 +87,7 @@ async def test_batch_is_refused_during_flow_control(daemon: Daemon) -> None:
         assert len(await connection.request(GETINFO)) == GETINFO_SIZE
 
 
-async def test_disconnect_fails_only_unanswered_requests(
+async def test_batch_returns_partial_results_after_disconnect(
     served: tuple[RecordingService, Connection],
 ) -> None:
     """`request_all` returns the responses that arrived, and `Library` for each remaining request."""

@@ -134,7 +134,7 @@ async def test_each_misconfiguration_gets_its_warning() -> None:
         assert {warning: numbers_and_names(text) for warning, text in found.items() if text} == {name: told}
 
 
-async def test_no_config_warning_for_stale_expected_votes() -> None:
+async def test_differing_expected_votes_cause_no_warning() -> None:
     """votequorum doesn't broadcast increases in expected votes, so stale values are normal."""
     options = {"last_man_standing": True, "last_man_standing_window": 1000}
     async with simulated_cluster(nodes=3, **options) as cluster:

@@ -317,7 +317,7 @@ DISAGREEING: dict[str, Callable[[NodeInfo, int], NodeInfo]] = {
 
 
 @pytest.mark.usefixtures("no_pauses")
-async def test_status_query_gives_up_if_votes_never_settle(
+async def test_status_query_has_a_limited_number_of_retries(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Node 3 gains one vote every time that the follower queries the members."""

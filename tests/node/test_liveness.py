@@ -19,7 +19,7 @@ def liveness():
     return liveness
 
 
-def test_next_query_is_scheduled_after_a_response(liveness):
+def test_watcher_polls_again_after_its_interval(liveness):
     assert (liveness.next_query, liveness.is_querying) == (1, False)
 
 
@@ -30,19 +30,19 @@ def test_cancelling_a_query_does_not_restart_its_timeout(liveness):
     assert liveness.on_query(2) == 2.5
 
 
-def test_hung_daemon_delays_only_the_first_cancellation(liveness):
+def test_watcher_gives_hung_daemon_only_one_grace_period(liveness):
     """A hung daemon delays only the first of several cancellations."""
     delays = [liveness.on_cancel(now, is_silent=now > 1) for now in (1, 1.1, 2.4)]
     assert delays == pytest.approx([GRACE_PERIOD, 0, 0])
 
 
-def test_expired_query_is_reported_despite_cancellation(liveness):
+def test_query_timeout_is_noticed_even_if_caller_cancels(liveness):
     """Otherwise, a caller with a timeout of 0 would never get the UNKNOWN view."""
     liveness.on_query(1)
     assert liveness.on_cancel(2.5, is_silent=True) > 0
 
 
-def test_cancellation_is_immediate_after_a_timeout(liveness):
+def test_cancelling_does_not_wait_for_a_daemon_known_to_hang(liveness):
     """There is no grace period once a query has timed out."""
     liveness.on_query(1)
     liveness.on_timeout(2.5)
@@ -69,7 +69,7 @@ def test_watcher_retries_hung_handshake():
     assert delays == pytest.approx([GRACE_PERIOD, 0, 0.2])
 
 
-def test_long_membership_sync_is_eventually_reported(liveness):
+def test_state_becomes_unknown_if_sync_takes_too_long(liveness):
     reported = []
     for now in (1, 1.9, 2, 3):
         liveness.on_query(now)

@@ -139,7 +139,7 @@ def test_reports_if_quorum_survives_device_loss() -> None:
     assert two.without((2,)).told(1).device is False
 
 
-def test_only_node_with_qdevice_vote_is_critical() -> None:
+def test_losing_the_qdevice_holder_can_lose_quorum() -> None:
     """The node that has the device's vote is part of the fatal set."""
     config = ClusterConfig.of(4, device=DeviceConfig(votes=1))
     running = Running(started(config), frozenset({1})).polled()

@@ -48,7 +48,7 @@ def detector_after(*misses):
         ([miss(age=0, delay=2.5), miss(age=3, delay=60)], True),
     ],
 )
-def test_short_or_old_corosync_freezes_are_ignored(misses, suspect):
+def test_only_long_and_recent_freezes_make_quorum_unknown(misses, suspect):
     assert detector_after(*misses).is_suspect(0) == suspect
 
 
@@ -66,7 +66,7 @@ def test_pause_is_detected_despite_clock_jump():
     assert detector.is_suspect(1)
 
 
-def test_quorum_is_trusted_again_after_a_fresh_token():
+def test_new_totem_token_confirms_quorum_after_a_freeze():
     """After corosync was paused, its membership is trusted again once a new token arrives."""
     detector = detector_after(miss(age=1, delay=60))
     detector.on_ring(RING, 10, 0)
@@ -83,7 +83,7 @@ def test_tokens_queued_during_a_freeze_are_ignored():
     assert detector.is_suspect(60)
 
 
-def test_quorum_is_trusted_again_in_a_new_membership():
+def test_new_ring_id_confirms_quorum_after_a_freeze():
     detector = detector_after(miss(age=0, delay=60))
     detector.on_ring(RING, None, 0)
     detector.on_ring(RingId(1, 8), None, 0)
@@ -170,7 +170,7 @@ async def test_quorum_is_unknown_after_daemon_pause(autojump_clock, cluster):
         assert (await observer.read()).status is None
 
 
-async def test_paused_and_isolated_node_gets_no_run_permit(autojump_clock, cluster):
+async def test_work_is_not_started_on_a_node_that_was_frozen(autojump_clock, cluster):
     pause(cluster, 20, isolate=True)
     async with contextlib.aclosing(QuorumPermit(cluster.address(1))) as permit:
         assert (await permit.next_permission()).deadline is None
@@ -185,7 +185,7 @@ async def test_freezing_corosync_causes_no_false_quorum_loss(autojump_clock, clu
     assert (await cluster_status(cluster.address(1))).quorate
 
 
-async def test_resumed_daemon_is_not_mistaken_for_token_loss(autojump_clock, cluster):
+async def test_outdated_token_statistic_causes_no_false_alarm(autojump_clock, cluster):
     """corosync computes the age when it resumes, and keeps reporting that value for 1.5 s."""
     pause(cluster, 20, isolate=False)
     cluster.set_statistic(1, "stats.srp.time_since_token_last_received", 20_000)

@@ -49,7 +49,7 @@ async def test_token_loss_is_detected_despite_stats_reset(autojump_clock, cluste
         assert isinstance((await watcher.current()).error, BeingDecided)
 
 
-async def test_stats_reset_does_not_hide_a_lost_token(autojump_clock, cluster):
+async def test_token_loss_is_detected_after_stats_are_cleared(autojump_clock, cluster):
     async with watch_quorum(cluster.address(1)) as watcher:
         clear(cluster)
         cluster.set_statistic(1, TOKEN_COUNT, 3)

@@ -348,7 +348,7 @@ async def test_watcher_notices_renamed_node(
             assert [member.name for member in view.members] == ["renamed"]
 
 
-async def test_votes_match_quorum_while_qdevice_is_flapping(
+async def test_state_is_consistent_while_qdevice_is_flapping(
     start_daemon: StartDaemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """In a two-node cluster with one node down, the device's vote decides quorum."""
@@ -818,7 +818,7 @@ async def test_losing_one_connection_causes_reconnect(handle: str) -> None:
         assert view.since > first.since
 
 
-async def test_cancelled_watcher_loses_no_quorum_event() -> None:
+async def test_quorum_changes_are_not_lost_on_cancellation() -> None:
     async with (
         simulated_cluster(3) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,

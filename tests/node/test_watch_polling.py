@@ -147,7 +147,7 @@ async def test_cancelled_anext_leaves_no_stale_view(autojump_clock, cluster, wat
     assert (await anext(watcher)).quorate
 
 
-async def test_stale_view_reports_quorum_as_unknown(autojump_clock, cluster, watcher):
+async def test_cached_state_is_not_trusted_if_corosync_hangs(autojump_clock, cluster, watcher):
     """The cancelled call leaves a QUORATE view, but corosync hangs before the next call."""
     cluster.kill(3)
     for _ in range(2):
@@ -288,7 +288,7 @@ def test_timeout_error_says_corosync_did_not_respond(threaded_cluster):
     assert "handle" not in str(caught.value)
 
 
-def test_asyncio_wait_for_does_not_duplicate_changes(threaded_cluster):
+def test_changes_are_reported_once_with_asyncio_timeouts(threaded_cluster):
     """On Python 3.11, `wait_for` runs the call in a temporary task."""
 
     async def main():

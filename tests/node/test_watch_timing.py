@@ -205,7 +205,7 @@ async def test_busy_daemon_is_retried_every_100_ms(
 
 
 @pytest.mark.parametrize("patience", [0.5, 5])
-async def test_watcher_reconnects_if_state_stays_inconsistent(
+async def test_watcher_reconnects_if_its_query_never_succeeds(
     patience: float, autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ask = Follower._query

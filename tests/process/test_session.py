@@ -45,7 +45,7 @@ async def read_pid(directory):
 
 
 @pytest.mark.parametrize("status", [0, 3])
-async def test_daemon_started_by_a_command_keeps_running(run, tmp_path, status):
+async def test_subprocess_may_leave_a_daemonized_child_running(run, tmp_path, status):
     """The timeout of a later run must not kill the daemon either."""
     assert await run(f"{DAEMON}; exit {status}") == f"exit status {status}"
     pid = await read_pid(tmp_path)
@@ -54,7 +54,7 @@ async def test_daemon_started_by_a_command_keeps_running(run, tmp_path, status):
     os.kill(pid, signal.SIGKILL)
 
 
-async def test_process_that_detaches_late_is_not_killed(run, tmp_path, monkeypatch):
+async def test_child_may_call_setsid_after_its_parent_has_exited(run, tmp_path, monkeypatch):
     monkeypatch.setattr("votequorum_ipc._process.supervisor._DETACH_TIMEOUT", DEADLINE)
     wait_for_parent = "while kill -0 $$ 2>/dev/null; do sleep 0.01; done"
     assert await run(f"({wait_for_parent}; exec setsid sleep 60) & echo $! > pid") == "exit status 0"

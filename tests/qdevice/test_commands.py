@@ -139,7 +139,7 @@ async def test_cancellation_waits_until_command_exits(tmp_path: Path) -> None:
     assert not alive(int((tmp_path / "pid").read_text()))
 
 
-async def test_command_is_rerun_if_event_loop_was_blocked(
+async def test_vote_script_is_rerun_if_its_result_is_too_old(
     mock_clock: trio.testing.MockClock, tmp_path: Path
 ) -> None:
     """A success that is noticed only after the event loop was blocked may be out of date."""
@@ -161,7 +161,7 @@ async def test_command_is_rerun_if_event_loop_was_blocked(
 
 @pytest.mark.parametrize(("elapsed", "in_time"), [(4_500, True), (5_500, False)])
 @pytest.mark.usefixtures("no_supervisor_timeout")
-async def test_command_is_killed_before_vote_deadline(
+async def test_slow_vote_script_is_killed_before_the_deadline(
     mock_clock: trio.testing.MockClock, tmp_path: Path, elapsed: float, in_time: bool
 ) -> None:
     """A command gets half of the remaining time."""
@@ -212,7 +212,7 @@ async def test_stuck_command_is_not_started_a_second_time(
     assert (tmp_path / "runs").read_text().startswith("started\nstarted\n")
 
 
-async def test_transient_error_while_awaiting_exit_is_retried(
+async def test_vote_script_succeeds_despite_transient_os_error(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """`wait_readable` raises ENOSPC once while we wait for the command to exit."""

@@ -146,7 +146,7 @@ async def test_http_example_votes_only_on_status_200(witness: Service) -> None:
         assert not await decision(view(2))
 
 
-async def test_unreachable_or_invalid_url_raises() -> None:
+async def test_http_vote_example_raises_for_a_bad_url() -> None:
     with socket.socket() as reserved:  # Bind without listening, to reserve the port.
         reserved.bind(("127.0.0.1", 0))
         port = reserved.getsockname()[1]

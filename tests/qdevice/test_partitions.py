@@ -198,7 +198,7 @@ async def test_unconditional_vote_causes_split_brain(
         assert await whole.go(20, long=0) == [(1,), (2,)]
 
 
-async def test_lease_is_unsafe_unless_old_votes_expire_first(
+async def test_taking_over_the_lease_too_soon_causes_split_brain(
     mock_clock: trio.testing.MockClock,
 ) -> None:
     """A lease that does not wait for the previous holder's votes to expire is unsafe."""

@@ -68,7 +68,7 @@ def test_duplicate_device_name_raises_busy(tmp_path: Path) -> None:
             pass
 
 
-def test_device_can_start_while_its_state_file_is_read(tmp_path: Path) -> None:
+def test_status_reader_does_not_block_device_startup(tmp_path: Path) -> None:
     """We try to start a device at every step of `read_record`."""
     refusals: list[Busy] = []
     starts = 0

@@ -576,7 +576,7 @@ async def test_registration_is_retried_if_daemon_is_busy(
         assert await flags(pair) & (REGISTERED | MASTER_WINS) == REGISTERED | MASTER_WINS
 
 
-async def test_rename_times_out_if_cluster_never_applies_it(
+async def test_renaming_the_device_can_time_out(
     autojump_clock, short_timeout_pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def unheard(*_: Any) -> None:
@@ -731,7 +731,7 @@ async def test_config_check_is_retried_if_cmap_is_busy(
         assert REGISTERED not in await flags(cluster)
 
 
-async def test_untrusted_daemon_cannot_change_device_timeouts(
+async def test_timeouts_are_not_read_from_server_with_wrong_uid(
     autojump_clock, short_timeout_pair: SimulatedCluster
 ) -> None:
     """The default timeouts apply if the server runs under an untrusted uid."""

@@ -71,7 +71,7 @@ def test_sync_timeout_applies_after_ring_change() -> None:
     assert made.members == (1,)
 
 
-def test_sync_does_not_extend_deadline_of_expired_vote() -> None:
+def test_dead_device_gets_no_extra_time_during_sync() -> None:
     """corosync does not wait for a dead device during synchronization."""
     made = schedule()
     made.start_round(100.0)

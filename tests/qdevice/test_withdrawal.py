@@ -228,7 +228,7 @@ async def test_dead_daemon_causes_no_cleanup_errors(
     assert (device.left_behind, caplog.messages) == ((), [])
 
 
-async def test_reused_device_forgets_old_cleanup_errors(
+async def test_restarting_device_clears_its_cleanup_warnings(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     device = QuorumDevice("device", address=pair.address(1))
@@ -241,7 +241,7 @@ async def test_reused_device_forgets_old_cleanup_errors(
         assert device.left_behind == ()
 
 
-async def test_nothing_is_left_behind_if_name_is_taken(autojump_clock, pair: SimulatedCluster) -> None:
+async def test_failed_registration_causes_no_cleanup_warning(autojump_clock, pair: SimulatedCluster) -> None:
     async with await pair.connect(1) as other:
         await other.qdevice_register("other")
         device = QuorumDevice("device", address=pair.address(1))
@@ -313,7 +313,7 @@ async def device_with_leftovers(cluster: SimulatedCluster, monkeypatch: pytest.M
     return device
 
 
-async def test_leftover_vote_is_still_reported_after_retry(
+async def test_failure_to_unregister_is_remembered_on_reconnect(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     device = await device_with_leftovers(pair, monkeypatch)
@@ -335,7 +335,7 @@ async def test_dead_corosync_needs_no_unregistration(
     assert device.left_behind == ()
 
 
-async def test_leftover_warning_clears_once_device_is_gone(
+async def test_failure_to_unregister_is_moot_if_device_is_gone(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Here another client has unregistered the device."""

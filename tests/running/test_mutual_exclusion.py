@@ -102,7 +102,7 @@ def _run_in_ring(members: list[Contender], ring: RingId, now: float) -> None:
             member.tick(now)
 
 
-def test_takeover_is_fast_again_once_timeouts_are_reset() -> None:
+def test_shorter_token_timeout_speeds_up_lock_takeover() -> None:
     """A long lease must not delay takeovers after the short timeouts have been restored."""
     world = World(FIRST_SEED, 3)
     lease = world.terms.lease

@@ -99,7 +99,7 @@ async def test_task_is_not_started_with_an_expired_lease() -> None:
 
 
 @in_each_loop
-async def test_task_is_restarted_after_it_was_interrupted() -> None:
+async def test_user_function_is_restarted_after_interruption() -> None:
     permit = ScriptedPermit(YES)
     await permit.run(Interrupted(), "done")
     assert permit.heard == ["starts", "ended", "starts", "ended for good", "closed"]

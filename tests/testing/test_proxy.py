@@ -34,7 +34,7 @@ from .support import Open, connected, quorate, thread_and_process
 
 
 @thread_and_process
-def test_faults_take_effect_before_the_call_returns(open_cluster: Open) -> None:
+def test_injected_faults_take_effect_immediately(open_cluster: Open) -> None:
     steps: list[tuple[str, tuple[Any, ...]]] = [
         ("partition", ({1}, {2, 3})),
         ("heal", ()),

@@ -212,7 +212,7 @@ def test_high_file_descriptors_are_supported():
             assert len(with_layout(until(tracer, lambda seen: with_layout(seen, GETINFO)), GETINFO)) == 1
 
 
-def test_non_corosync_responses_get_generic_name():
+def test_pacemaker_responses_are_not_paired_with_requests():
     """Pacemaker answers some requests with an event, so pairing in order would shift all later responses."""
     with Tracer(os.getpid(), is_corosync=False) as tracer:
         tracer.poll()

@@ -281,7 +281,7 @@ STREAM_FIELDS = {
 @pytest.mark.parametrize("kind", STREAM_FIELDS)
 @given(before=samples(nest=False), after=samples(nest=False), offset=st.sampled_from([0, 3]))
 @settings(max_examples=5, deadline=None)
-def test_fields_that_seek_behave_as_in_construct(kind, before, after, offset):
+def test_stream_position_matches_construct_library(kind, before, after, offset):
     """A message behaves like a plain Struct that is given the right header, and has a stream of its own."""
     field, value = STREAM_FIELDS[kind]
     fields = [*before.fields, "tested" / field, "after" / FastStruct(*after.fields), "last" / c.Int32un]
@@ -359,7 +359,7 @@ def test_invalid_values_fail_as_in_plain_struct(value):
                 request("own", 1, "req_own", *fields).encode(**values)
 
 
-def test_parsed_callback_of_a_field_is_called():
+def test_user_hook_is_called_when_a_field_is_parsed():
     seen = []
     hooked = ("second" / c.Int8un) * (lambda obj, _: seen.append(obj))
     FastStruct("first" / c.Int8un, hooked).parse(b"\x01\x02")

@@ -61,7 +61,7 @@ def test_invalid_data_raises_construct_exception(raw, field):
         assert caught.value.field.endswith(field)
 
 
-def test_message_can_be_chosen_among_alternatives():
+def test_messages_work_inside_construct_select_class():
     """`construct.Select` picks the definition that matches the message."""
     either = c.Select(votequorum.GETINFO.construct, votequorum.SETVOTES.construct)
     assert either.parse(SETVOTES) == {"id": 2, "size": 24, "votes": 3, "nodeid": 2}
@@ -267,7 +267,7 @@ def test_encode_evaluates_each_field_once(shop):
     assert shop.request("next", 1, *fields).encode(rest={"value": b"a"}).endswith(b"\x00a")
 
 
-def test_self_referential_message_size_is_rejected(shop):
+def test_circular_length_definition_is_rejected(shop):
     layout = shop.request("odd", 1, c.Padding(lambda this: this._io.getvalue()[8] + 1))
     with pytest.raises(InvalidParam, match=r"odd request\.size: the length of the message depends"):
         layout.encode()

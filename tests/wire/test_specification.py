@@ -29,7 +29,7 @@ def test_cross_references_resolve(name: str) -> None:
         assert anchor in {re.sub(r"[^\w -]", "", h).lower().replace(" ", "-") for h in headings}, anchor
 
 
-def test_stale_table_is_regenerated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_outdated_spec_page_is_regenerated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in DOCUMENTS:
         (tmp_path / f"{name}.md").write_text(path(name).read_text())
     monkeypatch.setattr(generate, "DIRECTORY", tmp_path)

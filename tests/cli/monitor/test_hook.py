@@ -173,7 +173,7 @@ async def test_hook_is_told_how_many_changes_it_missed(log: Path) -> None:
     assert log.read_text().splitlines() == ["stopped: 1"]
 
 
-async def test_hook_gets_unknown_without_quorum_provider(log: Path) -> None:
+async def test_hook_reports_unknown_state_without_votequorum(log: Path) -> None:
     async with simulated_cluster(nodes=1, provider="") as cluster, monitoring(cluster, LOG):
         await logged(log, "status: unknown")
 
@@ -397,7 +397,7 @@ def test_example_hook_gives_virtual_ip_to_one_node(
     assert log.read_text() == (f"{done} 192.0.2.10/24 dev eth0\n" if done else "")
 
 
-def test_floating_ip_example_removes_ip_on_error(fake_ip: dict[str, str], log: Path) -> None:
+def test_example_hook_drops_virtual_ip_if_ip_show_fails(fake_ip: dict[str, str], log: Path) -> None:
     """The address is removed even if `ip address show` fails."""
     log.with_name("log.broken").touch()
     told = {"QUORUM_STATE": "unknown", "QUORUM_MEMBERS": "", "QUORUM_NODE_ID": ""}

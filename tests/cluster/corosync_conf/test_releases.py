@@ -113,14 +113,14 @@ def test_logger_subsys_may_have_subsections():
     assert keys["logging.logger_subsys.A.inner.debug"] == "x"
 
 
-def test_byte_0xa0_is_kept_inside_value():
+def test_utf8_value_is_not_damaged_by_whitespace_trimming():
     """The byte 0xA0 is whitespace only around a value. It is also the second byte of "à"."""
     assert (
         keys_in_3_1_10(conf("\xa0cluster_name\xa0:\xa0l\xc3\xa0-bas\xa0"))["totem.cluster_name"] == "là-bas"
     )
 
 
-def test_logging_options_for_corosync_itself_are_global():
+def test_logging_daemon_section_maps_to_correct_cmap_keys():
     """Options in a logging_daemon section named corosync are stored directly under logging."""
     keys = keys_in_3_1_10(conf(after="logging {\nlogging_daemon {\nname: corosync\ndebug: on\n}\n}\n"))
     assert [name for name in keys if name.startswith("logging.")] == ["logging.debug"]
