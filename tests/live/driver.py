@@ -19,7 +19,7 @@ from typing import Any
 from textual.pilot import Pilot
 
 from harness.waiting import DEADLINE
-from votequorum_ipc import NodelistNotification, blocking
+from votequorum_ipc import NodelistNotification, blocking, watch_quorum
 from votequorum_ipc.live.app import LiveApp, ScreenClock
 from votequorum_ipc.node.overview import Observer
 
@@ -64,7 +64,9 @@ class AppDriver:
 
     async def watch(self, address: str) -> None:
         """From now on, query the node at this address."""
-        self._observer = await self._resources.enter_async_context(Observer(address, seconds=40))
+        # With a timeout, a query that is stalled for two seconds would be reported as a pending decision.
+        observer = Observer(watcher=watch_quorum(address, patience=None), seconds=DEADLINE)
+        self._observer = await self._resources.enter_async_context(observer)
 
     async def poll(self) -> None:
         """Query quorum and links, and display the results."""
