@@ -61,7 +61,7 @@ async def send_fragment(connection: Connection, type_: int, message: bytes, msgl
 
 
 @all_backends()
-async def test_client_can_join_multicast_and_leave(daemon: Daemon) -> None:
+async def test_client_can_join_send_and_leave(daemon: Daemon) -> None:
     """The client receives an event for its own join, for each message, and for its leave."""
     with fail_after(DEADLINE):
         async with await Cpg.initialize(deliver_initial_totem_conf=True) as cpg:

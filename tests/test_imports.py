@@ -46,7 +46,7 @@ def test_subpackages_load_trio_lazily():
 
 
 @pytest.mark.thorough
-def test_modulefinder_finds_old_module_names():
+def test_bundlers_can_find_deprecated_modules():
     finder = modulefinder.ModuleFinder(path=[str(ROOT.parent)])
     finder.import_hook("votequorum_ipc")
     found = {Path(module.__file__) for module in finder.modules.values() if module.__file__}

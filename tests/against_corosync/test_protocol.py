@@ -245,7 +245,7 @@ def test_corosync_tolerates_understated_request_size(shm_daemon: Daemon) -> None
 
 
 @pytest.mark.parametrize(("size", "answered"), [(1 << 21, CsErrorCode.OK), (-5, CsErrorCode.INVALID_PARAM)])
-def test_request_with_wrong_size_field_is_refused(
+def test_wrong_request_size_gets_response_or_disconnect(
     shm_daemon: Daemon, size: int, answered: CsErrorCode
 ) -> None:
     """Older daemons respond. Since libqb 2.0.10, the daemon closes the connection."""

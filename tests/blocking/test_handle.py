@@ -351,4 +351,4 @@ def test_package_exports_all_blocking_clients() -> None:
     """The package lists its clients, and raises `AttributeError` for any other name."""
     with pytest.raises(AttributeError, match="has no attribute 'Nothing'"):
         package.Nothing  # noqa: B018
-    assert {"Cfg", "Cmap", "Quorum", "Votequorum"} <= {*dir(package)}
+    assert {"Cfg", "Cmap", "Cpg", "Quorum", "Votequorum"} <= {*dir(package)}

@@ -277,7 +277,7 @@ def test_slow_device_delays_events_on_other_nodes() -> None:
     assert [type(event) for event in done] == [QuorumNotification]
 
 
-def test_sync_ends_after_timeout_if_qdevice_never_polls() -> None:
+def test_sync_times_out_if_qdevice_stops_polling() -> None:
     cluster = pair()
     live_device(cluster, 1)
     cluster.kill(2)
@@ -362,7 +362,7 @@ def test_decrease_of_qdevice_votes_can_be_lost_on_rejoin() -> None:
     assert device_votes(split_and_set(2, to=1)) == [2, 2, 2, 2, 2]
 
 
-def test_decrease_of_qdevice_votes_can_spread_on_rejoin() -> None:
+def test_rejoining_node_can_adopt_lower_qdevice_votes() -> None:
     """The device's votes decrease only on an inquorate node that hears from a quorate node.
 
     Node 1 announces the old, higher votes, and quorate nodes always accept an increase.

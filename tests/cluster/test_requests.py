@@ -486,7 +486,7 @@ def test_runtime_cmap_keys_have_expected_defaults() -> None:
     }
 
 
-def test_inquorate_node_has_no_lowest_node_id_key() -> None:
+def test_lowest_node_id_is_unset_before_first_quorum() -> None:
     cluster = Cluster(ClusterConfig.of(3))
     cluster.up(1)
     assert "lowest_node_id" not in runtime(cluster, 1)

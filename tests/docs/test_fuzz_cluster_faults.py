@@ -64,7 +64,7 @@ def test_example_has_two_leaders_unless_new_leader_waits():
 
 
 @pytest.mark.thorough
-def test_fixed_leader_election_passes_property_test():
+def test_leader_election_example_passes_once_corrected():
     load(seeded(NAIVE) + FIX)["test_at_most_one_leader"]()
 
 

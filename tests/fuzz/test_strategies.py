@@ -259,7 +259,7 @@ def test_shutdown_requests_are_not_generated(steps: tuple[Step, ...]) -> None:
 
 @given(attacks(damage=False))
 @some
-def test_client_steps_can_be_limited_to_valid_ones(steps: tuple[Step, ...]) -> None:
+def test_attacks_can_leave_the_transport_undamaged(steps: tuple[Step, ...]) -> None:
     """Without damage, an attack does only what a libqb client can do."""
     sizes = {}
     for step in steps:

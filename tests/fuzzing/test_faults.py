@@ -84,7 +84,7 @@ def test_injected_event_reaches_client(client):
     assert "nodes 17" in output(client, Fault("votequorum", "connection response", emit))
 
 
-def test_result_lists_the_responses_that_were_sent(client):
+def test_injected_responses_are_included_in_result(client):
     fault = Fault("quorum", "getquorate response", {"error": 6}, times=None)
     run = check_client(client, ServerScript(healthy=True, faults=(fault,)))
     responses = [frame.fields for frame in run.sent if frame.message == "getquorate response"]

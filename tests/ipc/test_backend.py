@@ -51,7 +51,7 @@ async def test_waiting_for_an_event_times_out() -> None:
 
 
 @all_backends(uvloop=True)
-async def test_outer_timeout_wins_if_deadlines_are_equal() -> None:
+async def test_outer_timeout_is_not_lost_if_both_expire() -> None:
     for _ in range(20):
         with move_on_after(0.001) as outer:
             with move_on_after(0.001):

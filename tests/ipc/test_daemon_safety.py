@@ -20,7 +20,7 @@ ROLLBACK = 77
 
 
 @all_backends()
-async def test_only_one_request_is_in_flight_at_a_time(shm_daemon):
+async def test_frozen_daemon_is_sent_only_one_request(shm_daemon):
     """No request is published while an earlier request can still wake the daemon."""
     async with connect("votequorum") as connection:
         ring = connection._transport._request
@@ -61,7 +61,7 @@ async def test_disconnect_is_deferred_until_daemon_responds(transport):
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 @all_backends()
-async def test_client_exit_reverts_pending_qdevice_registration(transport):
+async def test_client_exit_reverts_pending_request(transport):
     def answer_once_exit_waits():
         eventually(lambda: exchange._unanswered[0].undo)
         clients.append(len(server.service.clients))
@@ -80,7 +80,7 @@ async def test_client_exit_reverts_pending_qdevice_registration(transport):
 
 
 @all_backends()
-async def test_client_exit_keeps_completed_qdevice_registration():
+async def test_client_exit_does_not_revert_answered_request():
     """Another client may rely on the registration by the time that the process exits."""
     with threaded_server("shm") as server:
         await close_with_deferred_request(server)

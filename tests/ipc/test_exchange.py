@@ -455,7 +455,7 @@ def test_event_overflow_keeps_queued_events(
 
 
 @pytest.mark.parametrize("failure", [Library("gone"), MessageError("wrong")])
-def test_broken_connection_keeps_its_first_error(
+def test_broken_connection_fails_all_pending_calls(
     failure: CsError,
 ) -> None:
     """Events that arrived before the failure are kept too."""

@@ -95,7 +95,7 @@ async def test_status_is_reread_if_votes_change_mid_query(
     assert changes == [*map(ExpectedVotesChanged, (6, 7, 8)), VotesChanged(status.info)]
 
 
-async def test_watcher_reports_no_changes_at_startup(
+async def test_follower_reports_no_changes_at_startup(
     start_daemon: StartDaemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A notification that arrives during the first query is not reported as a change."""
@@ -200,7 +200,7 @@ async def test_watcher_recovers_from_bad_cmap_event(
     assert (view.state, view.members[0].name) == (QuorumState.QUORATE, "renamed")
 
 
-async def test_node_is_not_quorate_while_token_is_lost(
+async def test_quorum_is_unknown_while_token_is_lost(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     """corosync updates the token age with a delay, so a new ring is enough to show that the token is back."""

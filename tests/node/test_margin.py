@@ -139,7 +139,7 @@ def test_reports_if_quorum_survives_device_loss() -> None:
     assert two.without((2,)).told(1).device is False
 
 
-def test_losing_the_qdevice_holder_can_lose_quorum() -> None:
+def test_fatal_set_includes_the_qdevice_holder() -> None:
     """The node that has the device's vote is part of the fatal set."""
     config = ClusterConfig.of(4, device=DeviceConfig(votes=1))
     running = Running(started(config), frozenset({1})).polled()

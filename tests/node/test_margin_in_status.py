@@ -56,6 +56,6 @@ async def test_invalid_tie_breaker_does_not_break_status() -> None:
     assert (status.quorate, status.margin) == (True, None)
 
 
-def test_huge_tie_breaker_node_id_is_ignored() -> None:
+def test_huge_node_id_makes_tie_breaker_unknown() -> None:
     found: dict[str, Value] = {"runtime.votequorum.atb_type": 3, "quorum.auto_tie_breaker_node": "9" * 5000}
     assert _tie_breaker(found) is None

@@ -83,7 +83,7 @@ def test_tokens_queued_during_a_freeze_are_ignored():
     assert detector.is_suspect(60)
 
 
-def test_new_ring_id_confirms_quorum_after_a_freeze():
+def test_new_ring_id_is_trusted_after_a_freeze():
     detector = detector_after(miss(age=0, delay=60))
     detector.on_ring(RING, None, 0)
     detector.on_ring(RingId(1, 8), None, 0)

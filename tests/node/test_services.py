@@ -70,7 +70,7 @@ async def test_concurrent_calls_share_connection(shm_daemon: Daemon) -> None:
             await services.cfg.call(Cfg.local_get)
 
 
-async def test_cfg_call_fails_if_only_votequorum_is_reachable() -> None:
+async def test_cfg_call_fails_with_votequorum_only_address() -> None:
     services = Services("@votequorum-alone")
     with pytest.raises(InvalidParam):
         await services.cfg.call(Cfg.local_get)

@@ -526,7 +526,7 @@ async def test_membership_change_needs_few_requests(autojump_clock, monkeypatch:
     assert (len(view.members), requests) == (16, 16 + 6)
 
 
-async def test_watcher_calls_getinfo_once_for_each_node(
+async def test_expected_votes_change_needs_few_requests(
     autojump_clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The watcher sends one request for each of the 16 nodes, and six more."""
@@ -624,7 +624,7 @@ async def test_rejoin_is_not_reported_as_vote_change() -> None:
     ]
 
 
-async def test_current_state_is_returned_without_waiting() -> None:
+async def test_each_call_to_current_makes_a_new_query() -> None:
     async with (
         simulated_cluster(3) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,

@@ -244,7 +244,7 @@ async def test_status_query_gives_up_after_50_attempts(
     assert [later - earlier for earlier, later in pairwise(times)] == pytest.approx([0.02] * 49)
 
 
-async def test_watcher_waits_while_nodes_synchronize(
+async def test_status_query_waits_while_nodes_synchronize(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """If the last quorum decision belongs to an earlier ring, the nodes are still synchronizing."""

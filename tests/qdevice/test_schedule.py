@@ -53,7 +53,7 @@ def test_interval_is_at_most_a_third_of_timeout() -> None:
     assert made.due(60.0) == pytest.approx(101.0)
 
 
-def test_next_poll_is_scheduled_before_vote_expires() -> None:
+def test_poll_deadline_is_before_vote_expires() -> None:
     made = schedule()
     made.start_round(100.0)
     made.on_poll(101.0)
@@ -116,7 +116,7 @@ durations = st.floats(0.01, 20.0)
     interval=durations,
     steps=st.lists(st.tuples(st.sampled_from(["poll", "late", "ring"]), durations), max_size=30),
 )
-def test_next_poll_is_due_before_vote_expires(
+def test_poll_deadline_follows_corosync_timer(
     timeouts: Timeouts, interval: float, steps: list[tuple[str, float]]
 ) -> None:
     """votequorum restarts its timer on each poll, and on a membership change unless it has expired."""

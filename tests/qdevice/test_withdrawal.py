@@ -313,7 +313,7 @@ async def device_with_leftovers(cluster: SimulatedCluster, monkeypatch: pytest.M
     return device
 
 
-async def test_failure_to_unregister_is_remembered_on_reconnect(
+async def test_failed_reconnect_keeps_cleanup_warnings(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     device = await device_with_leftovers(pair, monkeypatch)

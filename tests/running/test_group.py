@@ -27,7 +27,7 @@ def test_ring_id_event_may_arrive_before_or_after_join(events):
     assert rings_after(*events, JOINED) == [RING]
 
 
-def test_ring_id_event_is_ignored_before_cpg_join():
+def test_ring_id_event_is_not_delivered_before_cpg_join():
     assert rings_after(INITIAL_RING) == []
 
 

@@ -148,7 +148,7 @@ async def test_lock_is_kept_if_task_cannot_be_stopped() -> None:
     assert permit.heard == ["starts", "closed"]
 
 
-async def test_repeated_reason_for_waiting_is_logged_once() -> None:
+async def test_log_message_is_not_repeated_while_waiting() -> None:
     """A detail that includes an elapsed time is different on every renewal."""
     undecided = [Permission(None, "quorum is unknown", f"for about {seconds} s") for seconds in range(3)]
     permit = ScriptedPermit(

@@ -47,7 +47,7 @@ def test_proxy_can_inject_faults(open_cluster):
         assert not quorate(cluster, 1)
 
 
-def test_killed_node_cannot_form_a_new_membership():
+def test_reform_event_for_killed_node_is_ignored():
     with simulated_cluster_in_thread(nodes=3) as cluster:
         cluster.kill(1)
         assert Happening("reform", (1,)).happen(cluster) == []

@@ -163,7 +163,7 @@ def test_computed_fields_may_be_omitted(shop):
     assert layout.encode(numbers=[5, 6]) == struct.pack("=i4xi4x", 1, 20) + b"M\x02\x05\x06"
 
 
-def test_encoding_variable_length_bytes_requires_size(shop):
+def test_encode_requires_size_if_a_field_depends_on_it(shop):
     """If a field's length is computed from the header's `size`, the caller must pass `size`."""
     layout = shop.request("blob", 1, "data" / c.Bytes(c.this.size - 16))
     assert layout.decode(layout.encode(size=18, data=b"ab")).data == b"ab"

@@ -20,7 +20,7 @@ def test_message_type_is_identified_from_bytes():
                 assert identify(service, frame.data, layout.kind is not Kind.REQUEST) is layout
 
 
-def test_header_only_response_is_identified_as_error():
+def test_refusal_is_not_mistaken_for_response_with_id_0():
     """A refusal must not be mistaken for the response with id 0."""
     refused = find("votequorum", "refusal", "unknown message")
     assert identify("quorum", refused.data, from_server=True) is setup.REFUSAL

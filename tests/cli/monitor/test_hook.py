@@ -476,7 +476,7 @@ def test_systemd_unit_is_valid(tmp_path: Path) -> None:
     assert done.stderr == ""
 
 
-def test_systemd_unit_sets_all_hook_variables() -> None:
+def test_systemd_unit_variables_match_monitor() -> None:
     """If monitor is killed, the unit runs the command with the variables that monitor would set."""
     unit = (ROOT / "contrib" / "votequorum-monitor@.service").read_text()
     told = dict(re.findall(r"(QUORUM_\w+)=(\S*)", unit))

@@ -113,7 +113,7 @@ def test_logger_subsys_may_have_subsections():
     assert keys["logging.logger_subsys.A.inner.debug"] == "x"
 
 
-def test_utf8_value_is_not_damaged_by_whitespace_trimming():
+def test_byte_0xa0_is_trimmed_only_around_a_value():
     """The byte 0xA0 is whitespace only around a value. It is also the second byte of "à"."""
     assert (
         keys_in_3_1_10(conf("\xa0cluster_name\xa0:\xa0l\xc3\xa0-bas\xa0"))["totem.cluster_name"] == "là-bas"
