@@ -127,11 +127,14 @@ pictures: $(VENV)/.installed-bench deps
 	$(BIN)/python -m tools.live_picture docs/live.svg
 	$(BIN)/python -m tools.monitoring.pictures
 
-# Coverage slows the tests down, so report it even if some of them time out.
+# Coverage slows the tests down, so report it even if some of them time out. Some tests switch to another user,
+# who must be able to write the data.
 coverage: $(VENV)/.installed deps
 	rm -rf build/coverage
-	-tools/with-namespaces $(BIN)/python -m coverage run -m pytest --numprocesses $(WORKERS) --dist worksteal $(PYTEST_ARGS)
-	$(BIN)/python -m coverage combine --quiet
+	data=$$(mktemp -d) && trap 'rm -rf "$$data"' EXIT && chmod 1777 "$$data" && { \
+		tools/with-namespaces $(BIN)/python -m coverage run --data-file "$$data/data" \
+			-m pytest --numprocesses $(WORKERS) --dist worksteal $(PYTEST_ARGS); \
+		$(BIN)/python -m coverage combine --quiet "$$data"; }
 	$(BIN)/python -m coverage html --quiet
 	$(BIN)/python -m coverage report
 

@@ -196,11 +196,12 @@ def opcodes(layout: Layout, data: bytes) -> int:
     gc.collect()
     # Disable garbage collection, or we would also trace the finalizers of objects from earlier tests.
     gc.disable()
+    previous = sys.gettrace()  # `make coverage` has one.
     sys.settrace(trace)
     try:
         decode(data)
     finally:
-        sys.settrace(None)
+        sys.settrace(previous)
         gc.enable()
     return count
 

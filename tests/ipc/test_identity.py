@@ -107,10 +107,8 @@ async def test_server_uid_is_checked_at_custom_address() -> None:
 
 
 def test_unprivileged_user_trusts_own_server(host: Host, tmp_path: Path) -> None:
-    # This user could not write coverage data.
-    environment = {name: value for name, value in ENVIRONMENT.items() if not name.startswith("COVERAGE_")}
     with Served(tmp_path, host=host, uid=NOBODY):
-        done = host.run([*AS_NOBODY, "status"], env=environment)
+        done = host.run([*AS_NOBODY, "status"], env=ENVIRONMENT)
         assert (done.returncode, done.stderr) == (0, "")
 
 
