@@ -422,6 +422,25 @@ async def test_cancelled_join_and_leave_are_retryable(any_daemon: AnyDaemon):
             await cpg.leave()
 
 
+async def test_client_can_join_after_a_failed_leave(any_shm_daemon: AnyDaemon):
+    """The first join is cancelled before its request is sent, so there is no group to leave."""
+    async with Cpg.initialize() as cpg:
+        with pytest.MonkeyPatch.context() as patch, trio.CancelScope() as scope:
+
+            async def cancel(group):
+                scope.cancel()
+                await trio.lowlevel.checkpoint()
+
+            patch.setattr(cpg, "_send_join", cancel)
+            await cpg.join("group")
+        with pytest.raises(NotExist):
+            await cpg.leave()
+        await cpg.join("group")
+        await cpg.mcast(b"joined")
+        assert isinstance(await cpg.next_event(), CpgConfchg)
+        assert await cpg.next_event() == CpgMessage("group", ME, b"joined")
+
+
 @all_backends()
 async def test_joining_after_leaving_raises(any_daemon: AnyDaemon):
     async with member() as cpg:
@@ -447,3 +466,29 @@ async def test_fragment_memory_is_bounded(any_daemon: AnyDaemon, monkeypatch):
             cpg._decode_event(wire.PARTIAL_DELIVER_CALLBACK.encode(pid=pid, message=bytes(900), **fields))
         with pytest.raises(MessageError, match="partially received messages exceed"):
             cpg._decode_event(wire.PARTIAL_DELIVER_CALLBACK.encode(pid=5, message=bytes(900), **fields))
+
+
+def fragment(kind: int, data: bytes, total: int) -> bytes:
+    """The event for one fragment of a message from `OTHER` that has `total` bytes."""
+    return wire.PARTIAL_DELIVER_CALLBACK.encode(
+        group_name="group", nodeid=OTHER.nodeid, pid=OTHER.pid, msglen=total, type=kind, message=data
+    )
+
+
+async def test_message_without_first_fragment_is_skipped(any_shm_daemon: AnyDaemon):
+    """A process that joins while a fragmented message is being sent receives only the end of it."""
+    async with Cpg.initialize() as cpg:
+        assert cpg._decode_event(fragment(wire.PARTIAL_LAST, b"cd", total=4)) is None
+        assert cpg._decode_event(fragment(wire.PARTIAL_FIRST, b"ef", total=4)) is None
+        whole = cpg._decode_event(fragment(wire.PARTIAL_LAST, b"gh", total=4))
+        assert whole == CpgMessage("group", OTHER, b"efgh")
+
+
+@pytest.mark.parametrize("last", [b"c", b"cde"], ids=["too short", "too long"])
+async def test_fragments_with_wrong_total_size_raise(any_shm_daemon: AnyDaemon, last):
+    async with Cpg.initialize() as cpg:
+        cpg._decode_event(fragment(wire.PARTIAL_FIRST, b"ab", total=4))
+        with pytest.raises(MessageError, match=f"expected 4 bytes .*, got {2 + len(last)}"):
+            cpg._decode_event(fragment(wire.PARTIAL_LAST, last, total=4))
+        # The bad message is dropped, so a further fragment cannot complete it.
+        assert cpg._decode_event(fragment(wire.PARTIAL_LAST, b"d", total=4)) is None
