@@ -37,7 +37,7 @@ ENCRYPTED_TOTEM: Final[Mapping[str, str | int]] = {
 MANY_VOTES: Final = 100
 """If a single node has this many votes, it stays quorate with expected votes of 100 to 199."""
 
-PATIENT_TOTEM: Mapping[str, str | int] = {"token": 10_000}
+SLOW_TOTEM: Mapping[str, str | int] = {"token": 10_000}
 """Totem settings for clusters that must not lose a node, even if a daemon isn't scheduled for seconds."""
 
 
@@ -143,7 +143,7 @@ class Config:
         }
         crypto = ENCRYPTED_TOTEM if demands_encryption() else PLAIN_TOTEM
         # A single node has no peers that could fail, so we use a slow token, which takes less CPU time.
-        speed = FAST_TOTEM if len(self.nodes) > 1 else PATIENT_TOTEM
+        speed = FAST_TOTEM if len(self.nodes) > 1 else SLOW_TOTEM
         return _pairs(fixed | dict(crypto) | dict(speed) | dict(self.totem))
 
     def _quorum(self) -> Section:

@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from harness.backends import all_backends, fail_after, settled
-from harness.config import PATIENT_TOTEM, Config
+from harness.config import SLOW_TOTEM, Config
 from harness.cref import CMap
 from harness.daemon import Daemon
 from harness.waiting import DEADLINE
@@ -192,7 +192,7 @@ async def test_stats_map_is_separate_and_read_only(shm_daemon: Daemon) -> None:
 
 async def test_stats_can_be_cleared(start_daemon):
     """The daemon has formed one membership, and has no reason to form another."""
-    with start_daemon(Config(totem=PATIENT_TOTEM)).namespace():
+    with start_daemon(Config(totem=SLOW_TOTEM)).namespace():
         async with Cmap.initialize(map="stats") as stats:
             assert await stats.get("stats.srp.operational_entered") > 0
             await stats.set("stats.clear.totem", 1, ValueType.UINT32)

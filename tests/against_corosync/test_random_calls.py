@@ -16,7 +16,7 @@ from typing import Any, Literal
 import pytest
 import trio
 
-from harness.config import PATIENT_TOTEM, Config, Device, Node
+from harness.config import SLOW_TOTEM, Config, Device, Node
 from harness.daemon import Daemon
 from harness.host import Host
 from harness.waiting import DEADLINE
@@ -214,7 +214,7 @@ async def test_simulator_matches_real_3_node_cluster(
 ) -> None:
     nodes = (Node(1), Node(2), Node(3, votes=2))
     # With plain UDP, the nodes may join one at a time, which changes their expected votes.
-    real = start_cluster(FastHeartbeats(nodes=nodes, device=device, knet=True, totem=PATIENT_TOTEM))
+    real = start_cluster(FastHeartbeats(nodes=nodes, device=device, knet=True, totem=SLOW_TOTEM))
     async with served(as_model(real[1].config), "shm") as simulation:
         theirs = [await subject_of(node) for node in real]
         ours = [await Subject.of(simulation.address(nodeid)) for nodeid in (1, 2, 3)]

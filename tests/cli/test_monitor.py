@@ -21,7 +21,7 @@ import click
 import pytest
 
 from harness.cluster import Cluster, three_nodes
-from harness.config import PATIENT_TOTEM, Config, Device
+from harness.config import SLOW_TOTEM, Config, Device
 from harness.cref import CS_OK, CQuorum, CVotequorum
 from harness.daemon import Daemon
 from harness.waiting import DEADLINE, eventually, eventually_async
@@ -151,7 +151,7 @@ def wait_until_caught_up(monitor: Monitor, quorum: CQuorum, total_votes: int) ->
 @pytest.fixture
 def stable_cluster(start_cluster: StartCluster) -> Cluster:
     """Three nodes that keep their ring if the machine stalls, so that `monitor` reports nothing else."""
-    return start_cluster(Config(nodes=three_nodes(), totem=PATIENT_TOTEM))
+    return start_cluster(Config(nodes=three_nodes(), totem=SLOW_TOTEM))
 
 
 def test_expected_votes_change_is_printed(stable_cluster: Cluster, tmp_path: Path) -> None:

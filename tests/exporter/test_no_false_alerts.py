@@ -14,7 +14,7 @@ import pytest
 import trio
 
 from harness.cluster import Cluster
-from harness.config import PATIENT_TOTEM, Config, Device, Node
+from harness.config import SLOW_TOTEM, Config, Device, Node
 from tests.conftest import StartCluster
 from tests.qdevice.support import ALIVE, devices, no, yes
 from tools.monitoring.document import alerts
@@ -26,11 +26,11 @@ from .prometheus import DIRECTORY, needs_prometheus
 
 _PAIR = (Node(1), Node(2))
 KINDS = {
-    "two nodes": Config(_PAIR, quorum={"two_node": 1}, totem=PATIENT_TOTEM),
+    "two nodes": Config(_PAIR, quorum={"two_node": 1}, totem=SLOW_TOTEM),
     "last man standing": Config(
-        (*_PAIR, Node(3)), quorum={"last_man_standing": 1, "wait_for_all": 1}, totem=PATIENT_TOTEM
+        (*_PAIR, Node(3)), quorum={"last_man_standing": 1, "wait_for_all": 1}, totem=SLOW_TOTEM
     ),
-    "a device on standby": Config(_PAIR, device=Device(timeout=60_000), totem=PATIENT_TOTEM),
+    "a device on standby": Config(_PAIR, device=Device(timeout=60_000), totem=SLOW_TOTEM),
 }
 
 

@@ -13,7 +13,7 @@ import trio
 import trio.testing
 
 from harness.cluster import Cluster
-from harness.config import PATIENT_TOTEM, Config, Device, Node
+from harness.config import SLOW_TOTEM, Config, Device, Node
 from harness.waiting import eventually_async
 from tests.conftest import StartCluster
 from votequorum_ipc import (
@@ -73,7 +73,7 @@ async def test_vote_withdrawn_after_reload(
 ) -> None:
     """After a reload disallows devices, master_wins cannot be cleared, and that is reported."""
     section = Device(model="votequorum-ipc", votes=1, timeout=60_000)
-    config = Config(nodes=(Node(1), Node(2)), device=section, totem=PATIENT_TOTEM)
+    config = Config(nodes=(Node(1), Node(2)), device=section, totem=SLOW_TOTEM)
     pair = start_cluster(config)
     async with watch(pair[1]) as (one,):
         with pair[1].namespace():
