@@ -315,6 +315,9 @@ class WatchClaims(StatusClaims):
             if view.status is None:  # without a provider
                 facts = self._life.facts_since(question)
             self._positions = {fact.position for fact in facts}
+            if view.status is None and self.program.cancels:
+                # Nothing in the view shows whether an earlier, cancelled call read its state.
+                self._positions = set(range(len(self._life.events) + 1))
         else:
             self._advance(view, _told(gathered), facts)
         if view.status is not None and view.status.info is not None:

@@ -31,6 +31,8 @@ def test_random_cluster_scenario_keeps_invariants(number: int) -> None:
 REGRESSION_SEEDS = {
     7_000_280: "a reload excluded a device that was about to register again, and its name stayed registered",
     30_000_074: "two other nodes changed between their answers, and a view had one before and one after",
+    555_000_007: "the first query after a reconnect was repeated, and reported a change before Connected",
+    555_000_041: "the claims misjudged a first view without a status, which a cancelled call had read",
     787_522_781: "the claims missed the changes that a cancelled anext had saved",
     900_104_758: "the claims missed a former member from a first status that a cancelled call had read",
 }

@@ -328,6 +328,10 @@ class Follower:
         self._is_deferring = scope.cancelled_caught
         return status
 
+    def reset_baseline(self) -> None:
+        """Treat the next status as the first one, and record no changes until it has been read."""
+        self._announced.started = False
+
     async def _read_decided(self) -> ClusterStatus:
         self.inconsistent = False
         for _ in range(_MAX_ATTEMPTS):

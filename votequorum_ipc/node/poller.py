@@ -148,7 +148,12 @@ class Poller:
             return error
         if scope.cancelled_caught:
             return await self._time_out()
-        return await self._judge(status, relied_on)
+        result = await self._judge(status, relied_on)
+        if isinstance(result, ClusterStatus) and not self._connected:
+            self._connected = True
+            self._connection_error = None
+            self._record(Connected())
+        return result
 
     async def _wait_for_late_responses(self) -> bool:
         """Wait until corosync has responded to any cancelled query. Return False if it times out first."""
@@ -186,19 +191,21 @@ class Poller:
         """Return the status, or None if the daemon is busy or its responses are inconsistent."""
         self._liveness.failover = follower.failover
         try:
-            status = await follower.poll(self._liveness.decision_timeout)
+            status = await self._poll(follower)
             if self._liveness.on_response(current_time(), suspended()):
                 # corosync doesn't record a suspend as a pause, and old versions record no pauses at all.
                 follower.ring_check.pauses.on_resume(current_time(), follower.failover)
-                status = await follower.poll(self._liveness.decision_timeout)
+                status = await self._poll(follower)
         except TryAgain:
             return None
         self._liveness.failover = follower.failover
-        if not self._connected:
-            self._connected = True
-            self._connection_error = None
-            self._record(Connected())
         return status
+
+    async def _poll(self, follower: Follower) -> ClusterStatus:
+        if not self._connected:
+            # Changes are relative to the first status that we report, not to one that we have discarded.
+            follower.reset_baseline()
+        return await follower.poll(self._liveness.decision_timeout)
 
     async def _judge(
         self, status: ClusterStatus | None, relied_on: RingId | None
