@@ -40,7 +40,7 @@ def generate(count: int, number: int) -> list[Scenario]:
 
 
 def _parts(count: int, number: int) -> Iterator[list[Scenario]]:
-    for at, strategy in enumerate(MIX):
+    for at, strategy in enumerate(MIX[:count]):
         yield _draw(strategy, count // len(MIX) + (at < count % len(MIX)), number + at)
 
 
