@@ -110,11 +110,21 @@ def pytest_collection() -> Generator[None, object, object]:
 def pytest_runtest_protocol() -> Generator[None, object, object]:
     """Collect the previous test's garbage, and hide the surviving objects from the garbage collector.
 
-    Otherwise, each `gc.collect()` in a leak check would scan all of pytest's items and reports.
+    Otherwise, each `gc.collect()` in a leak check would scan all of pytest's items and reports. If a test
+    leaks a handle in a reference cycle, the `ResourceWarning` is reported as an error of the next test.
     """
     gc.collect()
     gc.freeze()
     return (yield)
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _final_collection() -> Iterator[None]:
+    """Collect the hidden objects after the last test, so that handles leaked by shared fixtures warn too."""
+    yield
+    gc.unfreeze()
+    gc.collect()
+    gc.freeze()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
