@@ -1,7 +1,7 @@
 """Membership changes of a real three-node cluster arrive on every node, complete and in order.
 
-These tests run only under trio, because each one changes a cluster, which takes seconds. `test_events` covers
-events on a single node with every backend.
+These tests run only under trio, because each one changes a cluster, which takes seconds.
+`tests/test_handle.py` covers events on a single node with every backend.
 """
 
 from __future__ import annotations

@@ -125,7 +125,7 @@ async def test_quorate_metric_matches_simulator_state(seed: int) -> None:
             latency=Latency(seed=seed),
         ) as cluster,
         Observer(cluster.address(1), seconds=2 * DEADLINE) as patient,
-        Observer(cluster.address(1), seconds=_SHORT_TIMEOUT) as hasty,
+        Observer(cluster.address(1), seconds=_SHORT_TIMEOUT) as impatient,
     ):
         while cluster.model.now < HOURS:
             _inject_random_fault(cluster, choose)
@@ -138,7 +138,7 @@ async def test_quorate_metric_matches_simulator_state(seed: int) -> None:
             runs = cluster.model.nodes.get(1)
             # A node doesn't respond while it is synchronizing, and virtual time stands still during a query.
             answers = runs is None or not cluster.model.is_synchronising(1)
-            said = value(_metrics_of(await (patient if answers else hasty).read()), "quorate")
+            said = value(_metrics_of(await (patient if answers else impatient).read()), "quorate")
             truth = None if runs is None else float(runs.votequorum.quorate)
             assert said in ({truth} if answers else {truth, None})
             told[said] += 1
