@@ -33,6 +33,7 @@ REGRESSION_SEEDS = {
     30_000_074: "two other nodes changed between their answers, and a view had one before and one after",
     555_000_007: "the first query after a reconnect was repeated, and reported a change before Connected",
     555_000_041: "the claims misjudged a first view without a status, which a cancelled call had read",
+    556_000_065: "a call was cancelled while it closed a dead connection, and the loss was never reported",
     787_522_781: "the claims missed the changes that a cancelled anext had saved",
     900_104_758: "the claims missed a former member from a first status that a cancelled call had read",
 }

@@ -185,11 +185,13 @@ class Reconnecting(Generic[T]):
                 if isinstance(error, BadHandle) and (self._closed or connection is self.current):
                     raise  # The handle was closed, or was used from the wrong thread or after a fork.
                 first_error = first_error or error
-                await self.drop(connection)
                 if is_new:
+                    await self.drop(connection)
                     raise first_error from None
-                # corosync restarted since the last call, or another task replaced the connection.
+                # corosync restarted since the last call, or another task replaced the connection. Report
+                # that first, because we may be cancelled while closing the connection.
                 self._on_lost(error)
+                await self.drop(connection)
             else:
                 await self.drop(connection)
         raise AssertionError("unreachable")
