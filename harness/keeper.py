@@ -134,6 +134,8 @@ def _create_namespaces(clock_ahead: int) -> None:
     if clock_ahead:
         Path("/proc/self/timens_offsets").write_text(f"monotonic {clock_ahead} 0")
     mount = "mount --make-rprivate / && mount -t tmpfs -o mode=755 tmpfs /run"
+    if "RUNTIME_DIRECTORY" in os.environ:  # Quorum devices use it instead of /run.
+        mount += ' && mkdir -p "$RUNTIME_DIRECTORY" && mount -t tmpfs -o mode=755 tmpfs "$RUNTIME_DIRECTORY"'
     subprocess.run(["sh", "-c", f"ip link set lo up && {mount}"], stdin=subprocess.DEVNULL, check=True)
 
 

@@ -36,6 +36,7 @@ import gc
 import math
 import os
 import signal
+import tempfile
 from collections.abc import Callable, Generator, Iterator, Sequence
 from pathlib import Path
 from typing import Literal
@@ -72,6 +73,10 @@ def pytest_configure(config: pytest.Config) -> None:
     settings.load_profile("exploring" if config.getoption("--thorough") else "quick")
     _take_usual_signals()
     installation.put_on_path()
+    # Keep the state files of quorum devices away from those of real devices, and of other workers.
+    state = tempfile.TemporaryDirectory(prefix="votequorum-ipc-state-")
+    config.add_cleanup(state.cleanup)
+    os.environ["RUNTIME_DIRECTORY"] = state.name
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
