@@ -114,6 +114,20 @@ async def test_hang_detected_within_default_timeout(
         assert trio.current_time() - since == pytest.approx(2.5)
 
 
+@pytest.mark.parametrize("provider", ["corosync_votequorum", ""])
+@pytest.mark.parametrize("timeout", [0.5, 3])
+async def test_query_to_hung_daemon_times_out_on_time(autojump_clock, provider, timeout):
+    async with (
+        simulated_cluster(2, provider=provider) as cluster,
+        watch_quorum(cluster.address(1), patience=timeout, require_provider=False) as watcher,
+    ):
+        assert (await watcher.current()).quorate
+        cluster.pause(1)
+        since = trio.current_time()
+        assert isinstance((await watcher.current()).error, Timeout)
+        assert trio.current_time() - since == pytest.approx(timeout)
+
+
 async def test_quorum_is_not_trusted_right_after_a_hang(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:

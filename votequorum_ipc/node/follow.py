@@ -317,6 +317,9 @@ class Follower:
         self._count_before_read = self._announced.count
         self.inconsistent = False
         await self._catch_up()
+        if self._votequorum is None:
+            # Only votequorum responds during synchronization, so we couldn't tell that from a hang.
+            deferred_after = math.inf
         with move_on_after(deferred_after) as scope:
             status = await self._attempt()
             if status is not None:
