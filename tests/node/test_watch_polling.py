@@ -19,6 +19,7 @@ from votequorum_ipc import (
     QuorumChanged,
     QuorumWatcher,
     Timeout,
+    TryAgain,
     Votequorum,
     blocking,
     watch_quorum,
@@ -72,6 +73,22 @@ def threaded_cluster():
 
 
 # --- With a mock clock ---
+
+
+async def test_retried_query_does_not_return_an_old_view(autojump_clock, cluster, monkeypatch):
+    """The cancelled call saves a NOT_QUORATE view. Quorum then returns, but corosync is briefly busy."""
+
+    async def busy_once(*args):
+        monkeypatch.undo()
+        raise TryAgain
+
+    cluster.kill(2, 3)
+    async with watch_quorum(cluster.address(1)) as watcher:
+        with trio.move_on_after(0):
+            await anext(watcher)
+        cluster.up(2)
+        monkeypatch.setattr(Follower, "poll", busy_once)
+        assert (await anext(watcher)).quorate
 
 
 @short_timeouts

@@ -246,13 +246,15 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
 
     async def _wait_for_update(self, iteration: _Iteration) -> QuorumView:
         queries_before_call = self._queries.started
+        # A view from before this call may be outdated, so use it only to stop a task that relies on quorum.
+        outdated = self._last if iteration.quorate_ring is None else None
         try:
             self._iterating = True
             while True:
                 if not self._has_unseen_view(iteration):
                     self._wakeup = backend.current().event()
                     await self._poller.wait_until_due(self._wakeup)
-                    view = self._last
+                    view = None if self._last is outdated else self._last
                     if view is not None and not view.quorate and iteration.has_update(view):
                         return iteration.take(view)  # Another call has just found this, so don't delay it.
                 # Join a query that is in flight, but do not reuse one that has already completed.
