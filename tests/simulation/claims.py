@@ -229,6 +229,8 @@ class WatchClaims(StatusClaims):
         self._positions: set[int] = set()
         """The possible values for how many of the daemon's events the watcher has reported."""
         self._figures: _Figures | None = None
+        self._has_dropped = False
+        """Whether changes have been dropped since the last view that had a status."""
         self._expected: list[int] = []
         """The expected votes reported since `_expected_from`. Earlier values have already been checked."""
         self._expected_from: int | None = None
@@ -320,6 +322,7 @@ class WatchClaims(StatusClaims):
                 self._positions = set(range(len(self._life.events) + 1))
         else:
             self._advance(view, _told(gathered), facts)
+        self._has_dropped |= bool(view.dropped)
         if view.status is not None and view.status.info is not None:
             self._judge_figures(view, view.status, gathered, fresh)
         elif self._figures is not None:
@@ -350,9 +353,10 @@ class WatchClaims(StatusClaims):
     def _judge_figures(
         self, view: QuorumView, status: ClusterStatus, gathered: list[Change], fresh: bool
     ) -> None:
-        if self._figures is None or fresh or view.dropped:
+        if self._figures is None or fresh or self._has_dropped:
             self._figures = _Figures.of(status)
-            self._figures.partial = bool(view.dropped)
+            self._figures.partial = self._has_dropped
+            self._has_dropped = False
             return
         for change in gathered:
             if not self._figures.apply(change):
