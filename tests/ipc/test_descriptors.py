@@ -25,7 +25,7 @@ from votequorum_ipc.types import Connected
 
 
 async def test_connect_fails_cleanly_at_each_fd_limit(
-    daemon: Daemon,
+    any_daemon,
 ) -> None:
     async with await Votequorum.initialize() as handle:
         await handle.getinfo()  # imports on first use need descriptors too
@@ -33,7 +33,7 @@ async def test_connect_fails_cleanly_at_each_fd_limit(
     while await is_refused(limit_free_fds(refusals)):
         refusals += 1
     # With sockets: the setup socket, an epoll, a mapping, and one socket each for messages and events.
-    assert refusals >= {"shm": 8, "socket": 5}[daemon.config.transport]
+    assert refusals >= {"shm": 8, "socket": 5}[any_daemon.config.transport]
 
 
 async def is_refused(limit: contextlib.AbstractContextManager[None]) -> bool:
@@ -47,7 +47,7 @@ async def is_refused(limit: contextlib.AbstractContextManager[None]) -> bool:
 
 
 def test_blocking_connect_raises_when_out_of_fds(
-    daemon: Daemon,
+    any_daemon,
 ) -> None:
     with blocking.Votequorum.initialize() as handle:
         handle.getinfo()
@@ -56,7 +56,7 @@ def test_blocking_connect_raises_when_out_of_fds(
             refusals += 1
             # A handle that already existed still works.
             assert handle.getinfo(timeout=DEADLINE).node_id == 1
-    assert refusals >= {"shm": 8, "socket": 5}[daemon.config.transport]
+    assert refusals >= {"shm": 8, "socket": 5}[any_daemon.config.transport]
 
 
 def refused_without_a_loop(descriptors: int) -> bool:
@@ -69,7 +69,7 @@ def refused_without_a_loop(descriptors: int) -> bool:
             return "Too many open files" in str(error)
 
 
-def test_running_out_of_fds_is_reported(daemon: Daemon) -> None:
+def test_running_out_of_fds_is_reported(any_daemon) -> None:
     """`cluster_status` raises, and the watcher reports UNKNOWN until file descriptors are free."""
     with assert_no_leaks(), blocking.watch_quorum(patience=None) as watcher:
         assert blocking.cluster_status(timeout=DEADLINE).quorate
@@ -122,7 +122,7 @@ def test_client_recovers_from_running_out_of_fds(loop: str) -> None:
 
 
 async def test_handle_is_usable_after_fileno_fails(
-    daemon: Daemon,
+    any_daemon,
 ) -> None:
     with assert_no_leaks():
         async with await Votequorum.initialize() as handle:
@@ -173,7 +173,7 @@ async def test_all_fds_are_close_on_exec(daemon: Daemon) -> None:
 
 
 async def test_watcher_reports_running_out_of_fds(
-    daemon: Daemon,
+    any_daemon,
 ) -> None:
     """Whatever the file descriptor limit, we either report a lost connection or report every change."""
     losses = 0
@@ -194,7 +194,7 @@ async def test_watcher_reports_running_out_of_fds(
             break
     # Only the quorum and votequorum connections are essential; the others just provide names. With shared
     # memory, each holds 8 file descriptors, and needs one more while it opens the last file.
-    assert losses == {"shm": 17, "socket": 10}[daemon.config.transport]
+    assert losses == {"shm": 17, "socket": 10}[any_daemon.config.transport]
 
 
 async def test_cancelled_status_query_leaks_nothing(

@@ -72,7 +72,7 @@ def assert_calls_refused(handle: Votequorum, reason: str) -> None:
 
 
 async def test_forked_child_cannot_use_handle(
-    daemon: Daemon,
+    any_daemon,
 ) -> None:
     """The parent's connection is unaffected."""
 
@@ -99,7 +99,7 @@ async def test_forked_child_cannot_use_handle(
         assert events == [NodelistNotification, QuorumNotification]
 
 
-async def test_pending_calls_complete_after_fork(daemon: Daemon) -> None:
+async def test_pending_calls_complete_after_fork(any_daemon) -> None:
     answers: list[object] = []
 
     async def note(call: Callable[[], Awaitable[object]]) -> None:
@@ -107,7 +107,7 @@ async def test_pending_calls_complete_after_fork(daemon: Daemon) -> None:
 
     async with await Votequorum.initialize() as handle, trio.open_nursery() as nursery:
         nursery.start_soon(note, handle.next_event)
-        with daemon.frozen():
+        with any_daemon.frozen():
             for _ in range(50):
                 nursery.start_soon(note, handle.getinfo)
             await trio.testing.wait_all_tasks_blocked()
@@ -142,7 +142,7 @@ async def test_forked_child_does_not_delay_disconnect(
 # --- threads ---
 
 
-async def test_other_thread_cannot_use_handle(daemon: Daemon) -> None:
+async def test_other_thread_cannot_use_handle(any_daemon) -> None:
     async with await Votequorum.initialize() as handle:
 
         async def finalize() -> None:
@@ -188,7 +188,7 @@ def test_each_thread_can_use_its_own_handle(daemon: Daemon) -> None:
     assert answers == [1] * 2000
 
 
-def test_handle_can_be_reused_in_a_later_event_loop(daemon: Daemon) -> None:
+def test_handle_can_be_reused_in_a_later_event_loop(any_daemon) -> None:
     handle = trio.run(Votequorum.initialize)
     for _ in range(2):
         assert trio.run(handle.getinfo).node_id == 1
@@ -206,7 +206,7 @@ class ReferenceCycle:
         self.itself = self
 
 
-async def test_gc_frees_handle_in_reference_cycle(daemon: Daemon) -> None:
+async def test_gc_frees_handle_in_reference_cycle(any_daemon) -> None:
     """Collecting the open handle also emits a `ResourceWarning`."""
     with assert_no_leaks():
         knot = ReferenceCycle(await Votequorum.initialize())
@@ -217,7 +217,7 @@ async def test_gc_frees_handle_in_reference_cycle(daemon: Daemon) -> None:
     await eventually_async(lambda: not open_resources().files, otherwise="the daemon has removed its files")
 
 
-async def test_gc_in_other_thread_frees_handle(daemon: Daemon) -> None:
+async def test_gc_in_other_thread_frees_handle(any_daemon) -> None:
     with assert_no_leaks():
         knot = ReferenceCycle(await Votequorum.initialize())
         with pytest.warns(ResourceWarning, match="unclosed"):  # noqa: PT031

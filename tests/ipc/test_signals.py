@@ -19,7 +19,6 @@ from unittest import mock
 
 import pytest
 
-from harness.daemon import Daemon
 from harness.waiting import DEADLINE, eventually
 from tests.ipc.programs import in_child
 from tests.ipc.signals import signal_while_waiting
@@ -94,7 +93,7 @@ def is_interrupted(call: Callable[[], object], place: int) -> bool:
 # Between two steps, only the garbage collector can close a socket.
 @pytest.mark.filterwarnings("ignore:unclosed")
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
-def test_interrupted_connect_propagates_exception(daemon: Daemon) -> None:
+def test_interrupted_connect_propagates_exception(any_daemon) -> None:
     before = {*lifetime._open}
     for place in itertools.count(1, 3):
         handles: list[Votequorum] = []
@@ -110,7 +109,7 @@ def test_interrupted_connect_propagates_exception(daemon: Daemon) -> None:
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 @pytest.mark.parametrize("timeout", [None, DEADLINE])
-def test_interrupt_leaves_no_stale_response(daemon: Daemon, timeout: float | None) -> None:
+def test_interrupt_leaves_no_stale_response(any_daemon, timeout: float | None) -> None:
     with Votequorum.initialize() as other:
         for place in itertools.count(1):
             with Votequorum.initialize() as vq:
@@ -125,7 +124,7 @@ def test_interrupt_leaves_no_stale_response(daemon: Daemon, timeout: float | Non
 
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
-def test_interrupted_wait_consumes_no_event(daemon: Daemon, blocking_clock) -> None:
+def test_interrupted_wait_consumes_no_event(any_daemon, blocking_clock) -> None:
     poll_until = blocking_backend._poll_until
 
     def expire_then_poll(*arguments):
@@ -171,7 +170,7 @@ def test_watcher_recovers_after_interrupt() -> None:
     assert place > 300
 
 
-def test_reentrant_call_completes_or_raises_busy(daemon):
+def test_reentrant_call_completes_or_raises_busy(any_daemon):
     """A signal handler calls the handle at every point of another call."""
 
     def handler():
@@ -188,7 +187,7 @@ def test_reentrant_call_completes_or_raises_busy(daemon):
 
 
 @pytest.mark.parametrize(("client", "call"), [(Votequorum, "getinfo"), (Cpg, "local_get")])
-def test_signal_handler_can_finalize_at_any_point(daemon, client, call):
+def test_signal_handler_can_finalize_at_any_point(any_daemon, client, call):
     with assert_no_leaks():
         for place in itertools.count(1, 2):
             handled = []
@@ -204,7 +203,7 @@ def test_signal_handler_can_finalize_at_any_point(daemon, client, call):
     assert place > 30
 
 
-def test_finalize_in_signal_handler_prevents_callbacks(shm_daemon):
+def test_finalize_in_signal_handler_prevents_callbacks(any_shm_daemon):
     """If a handler finalizes the handle while `dispatch` is taking an event, `dispatch` just returns."""
 
     def handler():
@@ -233,7 +232,7 @@ def test_finalize_in_signal_handler_prevents_callbacks(shm_daemon):
 
 
 @pytest.mark.parametrize("client", [Votequorum, Cpg])
-def test_finalize_in_signal_handler_stops_dispatch(daemon, client):
+def test_finalize_in_signal_handler_stops_dispatch(any_daemon, client):
     states = []
     with (
         assert_no_leaks(),
@@ -246,7 +245,7 @@ def test_finalize_in_signal_handler_stops_dispatch(daemon, client):
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 @pytest.mark.parametrize("method", ["next_event", "next_event_nowait", "events", "dispatch"])
-def test_interrupt_does_not_lose_queued_event(shm_daemon, method):
+def test_interrupt_does_not_lose_queued_event(any_shm_daemon, method):
     """Only `dispatch` may lose the event, at a single point after it has taken the event from the queue."""
     events, lost = [], 0
     with Votequorum.initialize(nodelist_notify=events.append) as vq:
@@ -272,7 +271,7 @@ def test_interrupt_does_not_lose_queued_event(shm_daemon, method):
 
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
-def test_other_threads_do_not_hang_after_interrupt(daemon):
+def test_other_threads_do_not_hang_after_interrupt(any_daemon):
     with ThreadPoolExecutor(2) as pool:
         for place in itertools.count(1):
             with Votequorum.initialize() as vq:
@@ -291,7 +290,7 @@ def test_other_threads_do_not_hang_after_interrupt(daemon):
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 @pytest.mark.parametrize("method", ["next_event", "dispatch"])
-def test_select_sees_pending_event_after_interrupt(shm_daemon, method):
+def test_select_sees_pending_event_after_interrupt(any_shm_daemon, method):
     """Wherever taking the last event is interrupted, a `select` loop doesn't miss it."""
     with Votequorum.initialize() as vq:
         take = {"next_event": vq.next_event, "dispatch": lambda: vq.dispatch(DispatchFlags.ONE)}[method]
@@ -312,7 +311,7 @@ def test_select_sees_pending_event_after_interrupt(shm_daemon, method):
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited", "ignore:unclosed")
 @pytest.mark.parametrize("client", [Votequorum, Cfg])
-def test_interrupted_close_can_be_repeated(daemon, client):
+def test_interrupted_close_can_be_repeated(any_daemon, client):
     for place in itertools.count(1):
         handle = client.initialize()
         was_raised = is_interrupted(handle.close, place)
@@ -320,14 +319,14 @@ def test_interrupted_close_can_be_repeated(daemon, client):
         with pytest.raises(BadHandle):
             handle.next_event_nowait()
         assert "closed" in repr(handle)
-        eventually(lambda: not daemon.connections())
+        eventually(lambda: not any_daemon.connections())
         if not was_raised:
             break
     assert place > 30
 
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited", "ignore:unclosed")
-def test_interrupted_wait_leaks_nothing(shm_daemon):
+def test_interrupted_wait_leaks_nothing(any_shm_daemon):
     """This is how a watcher waits between two queries."""
     with assert_no_leaks():
 
@@ -341,7 +340,7 @@ def test_interrupted_wait_leaks_nothing(shm_daemon):
     assert place > 30
 
 
-def test_forking_during_a_call_is_safe(shm_daemon):
+def test_forking_during_a_call_is_safe(any_shm_daemon):
     """While another thread is in a call, the child gets `BadHandle`, and the parent gets its result."""
 
     def fork():
@@ -367,7 +366,7 @@ def test_forking_during_a_call_is_safe(shm_daemon):
 
 
 @pytest.mark.parametrize("method", ["getinfo", "dispatch", "close"])
-def test_timeout_at_any_point_loses_no_events(shm_daemon, blocking_clock, method):
+def test_timeout_at_any_point_loses_no_events(any_shm_daemon, blocking_clock, method):
     """The clock jumps past the deadline at each point in turn."""
 
     def jump():
