@@ -15,6 +15,7 @@ from votequorum_ipc import (
     BeingDecided,
     Cmap,
     Connected,
+    Library,
     MembershipChanged,
     QuorumChanged,
     QuorumWatcher,
@@ -73,6 +74,26 @@ def threaded_cluster():
 
 
 # --- With a mock clock ---
+
+
+async def test_crash_is_reported_after_a_cancelled_query(autojump_clock, cluster, watcher, monkeypatch):
+    """A call is cancelled while it closes the dead connection. corosync must not count as merely slow."""
+    close = Follower.aclose
+
+    async def close_and_be_cancelled(follower):
+        await close(follower)
+        scope.cancel()
+        await trio.sleep_forever()
+
+    cluster.kill(1)
+    with monkeypatch.context() as patch, trio.CancelScope() as scope:
+        patch.setattr(watcher._poller._follower, "_close", close_and_be_cancelled)
+        await watcher.current()
+    assert scope.cancelled_caught
+    await trio.sleep(0.1)
+    view = await Poller(watcher, 0, interval=0.1).next_view(within=0.25)
+    assert view is not None
+    assert isinstance(view.error, Library)
 
 
 async def test_retried_query_does_not_return_an_old_view(autojump_clock, cluster, monkeypatch):

@@ -218,6 +218,11 @@ class Liveness:
         self._timed_out = True
         self._become_idle(now)
 
+    def on_loss(self) -> None:
+        """Record that the connection is gone. If the call is now cancelled, the next one starts afresh."""
+        self.failover = None
+        self._queried_at = None
+
     def on_disconnect(self, retry_at: float) -> None:
         """Record that the query has failed, and that the watcher is not connected."""
         self.failover = None

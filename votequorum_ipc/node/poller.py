@@ -252,7 +252,7 @@ class Poller:
         await self._stop_connecting()
 
     def _record_loss(self, error: CsError) -> None:
-        self._liveness.failover = None
+        self._liveness.on_loss()
         self._connected = False
         if type(error) is not type(self._connection_error):
             self._record(Lost(error))
