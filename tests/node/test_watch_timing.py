@@ -128,6 +128,28 @@ async def test_query_to_hung_daemon_times_out_on_time(autojump_clock, provider, 
         assert trio.current_time() - since == pytest.approx(timeout)
 
 
+async def test_quorum_loss_during_a_query_is_not_delayed(autojump_clock, monkeypatch):
+    """The token has been lost for a while. The query that finds this again also reads the new decision."""
+    getinfo_all = Votequorum.getinfo_all
+
+    async def decide_during_query(handle, node_ids, **options):
+        results = await getinfo_all(handle, node_ids, **options)
+        if not options.get("context") and not decided_at:  # the last request of an undecided query
+            cluster.set_statistic(1, "stats.srp.time_since_token_last_received", 0)
+            cluster.partition({1}, {2, 3})
+            decided_at.append(trio.current_time())
+        return results
+
+    decided_at = []
+    async with simulated_cluster(3) as cluster, watch_quorum(cluster.address(1)) as watcher:
+        cluster.set_statistic(1, "stats.srp.time_since_token_last_received", 5000)
+        assert isinstance((await anext(watcher)).error, BeingDecided)
+        monkeypatch.setattr(Votequorum, "getinfo_all", decide_during_query)
+        while (await anext(watcher)).state is not QuorumState.NOT_QUORATE:
+            pass
+        assert [trio.current_time()] == decided_at
+
+
 async def test_quorum_is_not_trusted_right_after_a_hang(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -86,6 +86,8 @@ class Follower:
         self.services = services
         self.inconsistent = False
         """Whether the responses to the last query contradicted each other."""
+        self.is_superseded = False
+        """Whether notifications arrived while `poll` was reading its last status with a pending decision."""
         self.has_responded = False
         """Whether the daemon has completed a handshake during the latest `connect` call."""
         self.ring_check = RingCheck(services)
@@ -317,6 +319,7 @@ class Follower:
         self._count_before_read = self._announced.count
         self.inconsistent = False
         await self._catch_up()
+        count_before_attempt = self._announced.count
         if self._votequorum is None:
             # Only votequorum responds during synchronization, so we couldn't tell that from a hang.
             deferred_after = math.inf
@@ -329,6 +332,7 @@ class Follower:
         self._undecided_since = min(self._undecided_since, started_at)
         status = await self._read_undecided()
         self._is_deferring = scope.cancelled_caught
+        self.is_superseded = self._announced.count > count_before_attempt
         return status
 
     def reset_baseline(self) -> None:

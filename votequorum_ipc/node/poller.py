@@ -229,9 +229,11 @@ class Poller:
         # A program that sets its own timeout has chosen how long to wait for a failover.
         if relied_on == status.ring_id and check.has_lost_token and self._liveness.has_default_timeout:
             limit = 0
-        if self._liveness.on_pending(now, limit):
-            return status
-        return None
+        must_report = self._liveness.on_pending(now, limit)
+        if follower.is_superseded:
+            # The query has consumed the notifications that would have woken us, and perhaps the decision.
+            self._liveness.next_query = now
+        return status if must_report else None
 
     async def _time_out(self) -> Timeout:
         self.check_open()
