@@ -38,6 +38,9 @@ _TOKEN_AGE_LAG: Final = 1.5
 _OVERRUN: Final = 0.05
 """By how many seconds a call may overrun its timeout."""
 
+_QUERY_TIME: Final = 0.001
+"""A call with no more than this timeout may be cancelled during every query, in seconds."""
+
 _RECONNECT_DELAY: Final = 2.0
 """The maximum delay between two attempts to connect, in seconds."""
 
@@ -176,8 +179,18 @@ def _check_iteration(plan: Plan, habits: Habits, results: list[Result]) -> Itera
     intervals = 2 if plan.backend == "blocking" else 3
     lag = intervals * (habits.interval + _OVERRUN)
     for belief, moment, expected in _wrong_beliefs(plan, _loop_bounds(plan), beliefs, habits.idle, lag):
+        if expected.quorate and _can_starve(plan):
+            continue
         state = "is still QUORATE" if belief else "is still not QUORATE"
         yield f"at {moment:.3f} the latest view {state}, {expected.describe(moment)}"
+
+
+def _can_starve(plan: Plan) -> bool:
+    """Whether the loop relies on saved views, which another task's cancelled queries keep invalidating."""
+    iterator, *others = plan.tasks
+    if plan.backend == "blocking" or iterator.timeout > _QUERY_TIME:
+        return False
+    return any(other.timeout <= _QUERY_TIME for other in others)
 
 
 def _check_work(plan: Plan, work: list[Belief]) -> Iterator[str]:
