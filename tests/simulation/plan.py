@@ -240,6 +240,8 @@ def _limits(chance: random.Random) -> tuple[tuple[str, int], ...]:
         limits["changes"] = chance.choice([3, 20])
     if chance.random() < 0.1:
         limits["event bytes"] = chance.choice([4096, 30_000])
+        # An overflow causes a reconnect. If `Lost` were then dropped, the claims could not explain the gap.
+        limits.pop("changes", None)
     return tuple(limits.items())
 
 
