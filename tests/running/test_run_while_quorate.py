@@ -189,6 +189,8 @@ trio.run(lambda: run_while_quorate(work, address=sys.argv[1], stop_within=0.1))
 
 def assert_killed_after_printing(process: subprocess.Popen[str], text: str) -> None:
     assert any(text in line for line in process.stderr)
+    # Wait for the last line. faulthandler can crash if the timer's thread exits while it is being printed.
+    assert any("in <module>" in line for line in process.stderr)
     process.send_signal(signal.SIGUSR1)
     assert process.wait(DEADLINE) == -signal.SIGKILL
 
