@@ -150,6 +150,46 @@ async def test_quorum_loss_during_a_query_is_not_delayed(autojump_clock, monkeyp
         assert [trio.current_time()] == decided_at
 
 
+async def test_iterator_sees_timeout_of_another_task(autojump_clock):
+    """The iterator's call begins while the other task's query is waiting for the hung daemon."""
+    async with (
+        simulated_cluster(3) as cluster,
+        watch_quorum(cluster.address(1)) as watcher,
+        trio.open_nursery() as nursery,
+    ):
+        assert (await anext(watcher)).quorate
+        cluster.pause(1)
+        since = trio.current_time()
+        nursery.start_soon(watcher.current)
+        await trio.sleep(1.4)
+        assert isinstance((await anext(watcher)).error, Timeout)
+        assert trio.current_time() - since == pytest.approx(1.5)
+
+
+async def test_iterator_does_not_get_quorum_from_an_old_query(autojump_clock, monkeypatch):
+    """Another task's query has read its responses before the iterator's call, but returns after it."""
+    poll = Follower.poll
+
+    async def slow_poll(*args):
+        monkeypatch.undo()
+        status = await poll(*args)
+        await trio.sleep(1.2)
+        return status
+
+    async with (
+        simulated_cluster(3) as cluster,
+        watch_quorum(cluster.address(1)) as watcher,
+        trio.open_nursery() as nursery,
+    ):
+        assert (await anext(watcher)).quorate
+        cluster.kill(3)
+        monkeypatch.setattr(Follower, "poll", slow_poll)
+        nursery.start_soon(watcher.current)
+        await trio.sleep(0.1)
+        cluster.kill(2)
+        assert (await anext(watcher)).state is QuorumState.NOT_QUORATE
+
+
 async def test_quorum_is_not_trusted_right_after_a_hang(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:

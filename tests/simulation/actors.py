@@ -22,7 +22,7 @@ from votequorum_ipc.types import ClusterStatus, Lost, QuorumState, QuorumView
 from .claims import DeviceClaims, StatusClaims, WatchClaims
 from .plan import DeviceProgram, Kind, Program
 from .schedule import cancelled_after
-from .world import World
+from .world import Question, World
 
 STEPS: Final = 40
 """A query is cancelled after at most this many steps of its task."""
@@ -44,6 +44,7 @@ class Watching:
         self.chance = random.Random(program.seed)
         self.claims = WatchClaims(world, program)
         self.last: QuorumView | None = None
+        self._unanswered: Question | None = None
         self.watcher = watch_quorum(
             world.address(program.node),
             patience=program.patience,
@@ -65,14 +66,20 @@ class Watching:
 
     async def ask(self) -> None:
         question = self.world.question(self.program.node)
+        cancelled, self._unanswered = self._unanswered, question
         if self.program.kind is Kind.FOLLOW:
             view = await anext(self.watcher)
         else:
             view = await self.watcher.current()
+        self._unanswered = None
         # There is no checkpoint between getting the view and checking it, so the cluster can't have changed.
+        withdraws_quorum = self.last is not None and self.last.quorate and not view.quorate
         self.last = view
         self.world.log(f"{self.program.name}: {told(view)}")
-        self.claims.judge(view, question)
+        if self.program.kind is Kind.FOLLOW and withdraws_quorum:
+            self.claims.judge(view, question, saved_since=cancelled)
+        else:
+            self.claims.judge(view, question)
 
     def rest(self) -> None:
         """Check that `async for` has reported the true state, now that the cluster has settled."""

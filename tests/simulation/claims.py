@@ -229,14 +229,20 @@ class WatchClaims(StatusClaims):
         self._positions: set[int] = set()
         """The possible values for how many of the daemon's events the watcher has reported."""
         self._figures: _Figures | None = None
+        self._is_saved = False
+        """Whether the view that is being judged may come from a cancelled call."""
         self._has_dropped = False
         """Whether changes have been dropped since the last view that had a status."""
         self._expected: list[int] = []
         """The expected votes reported since `_expected_from`. Earlier values have already been checked."""
         self._expected_from: int | None = None
 
-    def judge(self, view: QuorumView, question: Question) -> None:
-        """Judge a view at the instant when it is returned."""
+    def judge(self, view: QuorumView, question: Question, saved_since: Question | None = None) -> None:
+        """Judge a view at the instant when it is returned.
+
+        `saved_since` is the previous call, if that was cancelled and the manual allows it to supply the view.
+        """
+        self._is_saved = saved_since is not None
         jumped = self.world.jumped - question.jumped
         facts: list[Fact] = []
         if view.status is None:
@@ -245,13 +251,20 @@ class WatchClaims(StatusClaims):
             self._was_unknown = True
         else:
             self._was_unknown = False
-            facts = self.judge_status(view.status, question, self.program.patience + jumped + SLACK)
+            if saved_since is None:
+                facts = self.judge_status(view.status, question, self.program.patience + jumped + SLACK)
+            else:
+                facts = self.judge_status(view.status, saved_since, present=False)
             self._judge_state(view, view.status)
         if self.program.kind is Kind.SAMPLE:
             taken = self.world.now - question.at - jumped
             if taken > self.program.patience + SLACK:
                 self.violate(f"current() took {taken:.3f} s")
         self._judge_changes(view, facts, question)
+
+    def _must_be_current(self) -> bool:
+        """Whether the view must include everything that the node has announced."""
+        return self.world.is_clear(self.node) and not self._is_saved
 
     def _judge_state(self, view: QuorumView, status: ClusterStatus) -> None:
         expected = QuorumState.QUORATE if status.quorate else QuorumState.NOT_QUORATE
@@ -337,7 +350,7 @@ class WatchClaims(StatusClaims):
         assert self._life is not None
         count = len(self._life.events)
         ends = range(count + 1) if view.status is None else sorted({fact.position for fact in facts})
-        if view.status is not None and self.world.is_clear(self.node):
+        if view.status is not None and self._must_be_current():
             ends = [end for end in ends if end == count]
         reached = {
             end
@@ -371,7 +384,7 @@ class WatchClaims(StatusClaims):
         ]
         if fresh or view.dropped:
             self._expected_from = None
-        if view.status is None or view.status.info is None or not self.world.is_clear(self.node):
+        if view.status is None or view.status.info is None or not self._must_be_current():
             return
         assert self._life is not None
         if self._expected_from is not None:

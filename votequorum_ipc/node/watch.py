@@ -246,8 +246,9 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
 
     async def _wait_for_update(self, iteration: _Iteration) -> QuorumView:
         queries_before_call = self._queries.started
-        # A view from before this call may be outdated, so use it only to stop a task that relies on quorum.
-        outdated = self._last if iteration.quorate_ring is None else None
+        # A view from an earlier query may be outdated, so use it only to stop a task that relies on quorum.
+        relies_on_quorum = iteration.quorate_ring is not None
+        outdated = None if relies_on_quorum else self._last
         try:
             self._iterating = True
             while True:
@@ -258,9 +259,12 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
                     if view is not None and not view.quorate and iteration.has_update(view):
                         return iteration.take(view)  # Another call has just found this, so don't delay it.
                 # Join a query that is in flight, but do not reuse one that has already completed.
-                after = max(queries_before_call, self._queries.completed)
+                after = self._queries.completed
+                if not relies_on_quorum:
+                    after = max(after, queries_before_call)
                 view = await self._queries.run(self._refresh, after=after)
-                if view is not None and iteration.has_update(view):
+                is_fresh = self._queries.completed > queries_before_call
+                if view is not None and iteration.has_update(view) and (is_fresh or not view.quorate):
                     return iteration.take(view)
         finally:
             self._iterating = False
@@ -398,9 +402,10 @@ def watch_quorum(
                 await stop_services()
     ```
 
-    A view comes from a query that started after you requested it, unless your previous calls were cancelled.
-    `view.changes` lists what happened since the previous view. The watcher doesn't update views in the
-    background, so before acting on an old view, get a new one with `await watcher.current()`.
+    A view comes from a query that started after you requested it, unless your previous calls were cancelled,
+    or the view tells a loop that it can no longer rely on quorum. `view.changes` lists what happened since
+    the previous view. The watcher doesn't update views in the background, so before acting on an old view,
+    get a new one with `await watcher.current()`.
 
     Args:
         address: None for the local corosync, or an address that contains "{service}"; see
