@@ -96,6 +96,18 @@ async def test_crash_is_reported_after_a_cancelled_query(autojump_clock, cluster
     assert isinstance(view.error, Library)
 
 
+@pytest.mark.parametrize(("timeout", "interval"), [(0, 5), (1, 0)])
+async def test_hang_after_restart_is_not_delayed(autojump_clock, cluster, watcher, timeout, interval):
+    """The first call finds the connection closed. Reconnecting must not restart the timeout of its query."""
+    cluster.kill(1)
+    cluster.up(1)
+    cluster.pause(1)
+    started_at = trio.current_time()
+    view = await Poller(watcher, timeout, interval).next_view(within=60)
+    assert isinstance(view.error, Timeout)
+    assert trio.current_time() - started_at <= 1.5 + 2 * interval + 0.25
+
+
 async def test_retried_query_does_not_return_an_old_view(autojump_clock, cluster, monkeypatch):
     """The cancelled call saves a NOT_QUORATE view. Quorum then returns, but corosync is briefly busy."""
 

@@ -219,9 +219,10 @@ class Liveness:
         self._become_idle(now)
 
     def on_loss(self) -> None:
-        """Record that the connection is gone. If the call is now cancelled, the next one starts afresh."""
+        """Record that the connection is gone. The query keeps its deadline while it reconnects."""
         self.failover = None
-        self._queried_at = None
+        # Only a handshake can tell a crash from a hang, so the next cancelled call must wait for one.
+        self._grace_until = -math.inf
 
     def on_disconnect(self, retry_at: float) -> None:
         """Record that the query has failed, and that the watcher is not connected."""
