@@ -321,7 +321,7 @@ class Follower:
         await self._catch_up()
         count_before_attempt = self._announced.count
         if self._votequorum is None:
-            # Only votequorum responds during synchronization, so we couldn't tell that from a hang.
+            # Without votequorum, nothing responds during synchronization, so it looks like a hang.
             deferred_after = math.inf
         with move_on_after(deferred_after) as scope:
             status = await self._attempt()
