@@ -87,7 +87,7 @@ EXAMPLES = re.findall(r"```python\n(.*?)```", (ROOT / "docs" / "simulator.md").r
 @pytest.mark.parametrize(
     ("tests", "options"),
     [
-        pytest.param([OWN_LOOP, THREAD, EXAMPLES[3]], PYTEST_TRIO, id="pytest-trio"),
+        pytest.param([OWN_LOOP, THREAD, EXAMPLES[4]], PYTEST_TRIO, id="pytest-trio"),
         pytest.param(
             [
                 ANYIO.format(backend="trio") + OWN_LOOP,
@@ -97,7 +97,7 @@ EXAMPLES = re.findall(r"```python\n(.*?)```", (ROOT / "docs" / "simulator.md").r
             PYTEST_ANYIO,
             id="anyio",
         ),
-        pytest.param([SYNCHRONOUS, "\n".join(EXAMPLES[:2]), EXAMPLES[2]], (), id="no plugin"),
+        pytest.param([SYNCHRONOUS, "\n".join(EXAMPLES[:2]), EXAMPLES[2], EXAMPLES[3]], (), id="no plugin"),
     ],
 )
 def test_fixtures_support_sync_and_async_tests(

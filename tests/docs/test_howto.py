@@ -17,7 +17,7 @@ from typing import IO, NamedTuple
 import pytest
 
 from harness import leftovers
-from harness.config import Config
+from harness.config import Config, Node
 from harness.host import ROOT, Host
 from harness.waiting import DEADLINE, eventually
 from tests.cli.command import on_host
@@ -126,26 +126,25 @@ diagnosis._COROSYNC_CONF = diagnosis.__file__  # any file that exists
 """The advice in the error message depends on the machine. The guide shows the advice for a cluster node."""
 
 
-def test_watch_example_reports_missing_corosync(host: Host) -> None:
-    with running(host, AS_ON_A_CLUSTER_NODE + block("watch-in-asyncio")) as output:
-        assert output.readline() == block("watch-in-asyncio", "console")
+def test_work_waits_for_missing_corosync(host: Host) -> None:
+    with running(host, AS_ON_A_CLUSTER_NODE + block("run-while-quorate")) as output:
+        assert output.readline() == block("run-while-quorate", "console")
 
 
-def test_watch_example_stops_work_on_quorum_loss(served: Served) -> None:
-    with running(served.host, block("watch-in-asyncio")) as output:
+def test_work_stops_on_quorum_loss(served: Served) -> None:
+    with running(served.host, block("run-while-quorate")) as output:
         assert [output.readline().strip() for _ in range(2)] == ["working", "working"]
         with served.split("1:2"):
             assert any("stops: no quorum" in line for line in output)
 
 
 def test_watch_example_reports_quorum_loss(served: Served) -> None:
-    *_, program = re.findall(r"```python\n(.*?)```", (HOWTO / "watch-in-asyncio.md").read_text(), re.DOTALL)
-    with running(served.host, program) as output:
+    with running(served.host, block("watch-quorum")) as output:
         # If this machine stalls for longer than the watcher's timeout, UNKNOWN is the correct output.
-        known = (line for line in output if not line.startswith("UNKNOWN"))
-        assert next(known) == "QUORATE [1, 2, 3]\n"
+        known = (line for line in output if not line.startswith("unknown"))
+        assert next(known) == "quorate, with nodes [1, 2, 3]\n"
         with served.split("1:1"):
-            assert "NOT_QUORATE [1]\n" in known
+            assert any(line.startswith("not quorate: 1 of 4 votes") for line in known)
 
 
 def test_script_without_corosync_exits_1(host: Host) -> None:
@@ -165,6 +164,16 @@ def test_example_fails_without_quorum_provider(start_daemon) -> None:
     done = daemon.run([sys.executable, "-c", block("check-in-a-script")])
     assert (done.stdout, done.returncode) == ("", 1)
     assert "without a quorum provider" in done.stderr
+
+
+def test_members_example_lists_missing_node(start_cluster) -> None:
+    program = re.findall(r"```python\n(.*?)```", (HOWTO / "check-in-a-script.md").read_text(), re.DOTALL)[1]
+    cluster = start_cluster(Config(nodes=(Node(1), Node(2), Node(3))))
+    cluster[3].stop()
+    cluster.wait_agreed()
+    done = cluster[1].run([sys.executable, "-c", program])
+    documented = block("check-in-a-script", "console").removeprefix("$ python members.py\n")
+    assert (done.stdout, done.stderr, done.returncode) == (documented, "", 0)
 
 
 def test_polling_example_reports_quorum_loss(served: Served) -> None:
@@ -218,7 +227,7 @@ def test_status_command_shows_who_holds_the_lease(served: Served, tmp_path: Path
 @pytest.mark.parametrize(
     ("page", "program"),
     [
-        ("watch-in-asyncio", slice(1, 2)),
+        ("run-while-quorate", slice(1, 2)),
         ("write-a-device", slice(1, 2)),
     ],
 )

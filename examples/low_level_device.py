@@ -1,0 +1,55 @@
+"""A quorum device that votes for the partition that contains node 1.
+
+Usage: python examples/low_level_device.py [ADDRESS]
+"""
+
+import contextlib
+import math
+import sys
+
+import trio
+
+from votequorum_ipc import CsError, MessageError, NodelistNotification, TryAgain, Votequorum
+
+DEVICE_NAME = "prefer-node-1"
+POLL_INTERVAL = 2  # Seconds. Must be well below quorum.device.timeout.
+
+
+async def poll(vq: Votequorum, rings: trio.MemoryReceiveChannel[NodelistNotification]) -> None:
+    ring = await rings.receive()
+    while True:
+        cast_vote = 1 in ring.members  # Must be true in at most one partition.
+        # MessageError: a newer ring has formed, and its event follows. TryAgain: corosync is busy.
+        with contextlib.suppress(MessageError, TryAgain):
+            await vq.qdevice_poll(DEVICE_NAME, cast_vote, ring.ring_id)
+        # A new ring ends this wait early, so the next poll is immediate.
+        with trio.move_on_after(POLL_INTERVAL):
+            ring = await rings.receive()
+
+
+async def main(address: str | None) -> None:
+    send_ring, rings = trio.open_memory_channel[NodelistNotification](math.inf)
+    async with Votequorum.initialize(nodelist_notify=send_ring.send_nowait, address=address) as vq:
+        await vq.trackstart()  # The first event describes the current ring.
+        await vq.qdevice_register(DEVICE_NAME)
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(vq.dispatch)
+                nursery.start_soon(poll, vq, rings)
+        finally:
+            # A registration outlives the connection, so remove it even after Ctrl-C.
+            with trio.move_on_after(5) as cleanup, contextlib.suppress(CsError):
+                cleanup.shield = True
+                await vq.qdevice_unregister(DEVICE_NAME)
+
+
+if __name__ == "__main__":
+    exit_status = 0
+    try:
+        trio.run(main, sys.argv[1] if len(sys.argv) > 1 else None)
+    except* CsError as group:
+        print(f"the device stopped: {group.exceptions[0]}", file=sys.stderr)
+        exit_status = 1
+    except* KeyboardInterrupt:
+        pass
+    sys.exit(exit_status)

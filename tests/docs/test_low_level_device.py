@@ -1,0 +1,84 @@
+"""Run the example of docs/howto/low-level-device.md against corosync."""
+
+import contextlib
+import signal
+import subprocess
+import sys
+
+import pytest
+
+from harness.config import Config, Device, Node
+from harness.host import ROOT
+from harness.waiting import DEADLINE, eventually
+from votequorum_ipc import InfoFlags
+from votequorum_ipc.blocking import Votequorum
+
+PROGRAM = (ROOT / "examples" / "low_level_device.py").read_text()
+PAGE = (ROOT / "docs" / "howto" / "low-level-device.md").read_text()
+HOUR_IN_MS = 3_600_000
+
+
+@contextlib.contextmanager
+def voting_device(node, program=PROGRAM):
+    """Start the example on a node, and wait for its first poll."""
+    command = node.host.command([sys.executable, "-c", program])
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
+        try:
+            eventually(lambda: node.info()["flags"] & InfoFlags.QDEVICE_ALIVE)
+            yield process
+        finally:
+            process.kill()
+
+
+def test_page_includes_example_source():
+    assert f"```python\n{PROGRAM}```" in PAGE
+
+
+def test_device_polls_after_new_ring(start_cluster):
+    """No timer expires during the test, so only an immediate poll lets corosync decide."""
+    program = PROGRAM.replace("POLL_INTERVAL = 2", "POLL_INTERVAL = 1800")
+    assert program != PROGRAM
+    device = Device(votes=1, timeout=HOUR_IN_MS, sync_timeout=HOUR_IN_MS)
+    cluster = start_cluster(Config(nodes=(Node(1), Node(2)), device=device))
+    with voting_device(cluster[1], program), voting_device(cluster[2], program):
+        cluster.partition([1], [2])
+        cluster.wait_agreed()
+        assert [node.status().quorate for node in cluster] == [True, False]
+
+
+@pytest.mark.parametrize("transport", ["shm", "socket"])
+def test_interrupt_unregisters_device(start_daemon, transport):
+    node = start_daemon(Config(transport=transport, device=Device(votes=1)))
+    with voting_device(node) as process:
+        process.send_signal(signal.SIGINT)
+        assert process.communicate(timeout=DEADLINE) == (None, "")
+    assert process.returncode == 0
+    assert not node.info()["flags"] & InfoFlags.QDEVICE_REGISTERED
+
+
+def unregister(node):
+    with node.namespace(), Votequorum.initialize() as vq:
+        vq.qdevice_unregister("prefer-node-1")
+
+
+def crash(node):
+    node.kill()
+
+
+@pytest.mark.parametrize("fault", [crash, unregister])
+def test_error_in_nursery_is_reported(start_daemon, fault):
+    node = start_daemon(Config(device=Device(votes=1)))
+    with voting_device(node) as process:
+        fault(node)
+        _, errors = process.communicate(timeout=DEADLINE)
+    assert errors.startswith("the device stopped: ")
+    assert "Traceback" not in errors
+    assert process.returncode == 1
+
+
+def test_error_outside_nursery_is_reported(start_daemon):
+    node = start_daemon(Config(quorum={"two_node": 1}))
+    done = node.run([sys.executable, "-c", PROGRAM])
+    assert done.stderr.startswith("the device stopped: ")
+    assert "two_node" in done.stderr
+    assert done.returncode == 1
