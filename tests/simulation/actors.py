@@ -97,7 +97,7 @@ class Watching:
         world, program = self.world, self.program
         if program.kind is Kind.FOLLOW:
             # The cancelled `anext` may have saved changes, which only the iterating task receives.
-            self.watcher._continue_iteration(trio.lowlevel.current_task())
+            self.watcher._views.iterate(trio.lowlevel.current_task())
         for _ in range(CONCLUDING):
             question = world.question(program.node)
             view = await self.watcher.current()

@@ -31,7 +31,7 @@ def _stale() -> contextlib.AbstractContextManager[Any]:
     view = QuorumWatcher._view
 
     def stale(self: QuorumWatcher, answer: ClusterStatus | CsError) -> QuorumView:
-        last = self._last.status if self._last is not None else None
+        last = self._views.latest.status if self._views.latest is not None else None
         return view(self, last if last is not None and isinstance(answer, CsError) else answer)
 
     return mock.patch.object(QuorumWatcher, "_view", stale)
@@ -96,7 +96,7 @@ def _lost_by_cancelling() -> contextlib.AbstractContextManager[Any]:
         try:
             return await ask(self)
         except BaseException:
-            self._changes.clear()
+            self._views.pending.changes.clear()
             raise
 
     return mock.patch.object(QuorumWatcher, "_refresh", asked)
@@ -136,7 +136,7 @@ def _optimistic() -> contextlib.AbstractContextManager[Any]:
 
     def optimistic(self: QuorumWatcher, answer: ClusterStatus | CsError) -> QuorumView:
         made = view(self, answer)
-        was_quorate = self._last is not None and self._last.state is QuorumState.QUORATE
+        was_quorate = self._views.latest is not None and self._views.latest.state is QuorumState.QUORATE
         if made.state is QuorumState.NOT_QUORATE and was_quorate:
             return QuorumView(
                 QuorumState.QUORATE, made.since, made.status, made.changes, made.dropped, made.error

@@ -172,7 +172,7 @@ class Client:
                 with contextlib.suppress(CsError):
                     if watcher._poller._follower.current is not None:
                         watcher._poller._follower.current.drain()
-                for change in watcher._changes:
+                for change in watcher._views.pending.changes:
                     self._record_change(history, change, None)
                 self._report_watched(history, "closed")
 

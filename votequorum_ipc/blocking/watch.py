@@ -88,13 +88,10 @@ class QuorumWatcher(Iterator[QuorumView]):
                 self._watcher._next_view(threading.get_ident()), timeout, self._lock, _no_change
             )
         except Timeout:
-            view = run_blocking(self._take_left_over(), 0, self._lock)
+            view = run_blocking(self._watcher._take_saved_view(), 0, self._lock)
             if view is None:
                 raise
             return view
-
-    async def _take_left_over(self) -> QuorumView | None:
-        return self._watcher._take_left_over()
 
     def current(self, *, timeout: float | None = None) -> QuorumView:
         """Query the daemon, connecting first if necessary, and return the current view.
@@ -108,16 +105,9 @@ class QuorumWatcher(Iterator[QuorumView]):
                 shorter timeout than 50 ms is extended to 50 ms, so that a query can complete.
             BadHandle: If the watcher is closed.
         """
-        # Read the counter before taking the lock, so that threads waiting for the lock can share one query.
-        queries_before_call = self._watcher._queries.started
         if timeout is not None:
             timeout = max(timeout, GRACE_PERIOD)
-        return run_blocking(
-            self._watcher._current(queries_before_call, threading.get_ident()),
-            timeout,
-            self._lock,
-            _no_status,
-        )
+        return run_blocking(self._watcher._current(threading.get_ident()), timeout, self._lock, _no_status)
 
     def close(self) -> None:
         """Close all connections. Pending calls raise `BadHandle`. Safe to call from a signal handler."""

@@ -4,7 +4,8 @@
   asks `ring_check` whether the daemon's ring can be trusted.
 - `poller` does the same across daemon restarts. It relies on `services` to reconnect, and on `liveness` for
   its deadlines.
-- `watch` turns the results into views. It relies on `sharing` to let concurrent callers share a query.
+- `watch` turns the results into views. It relies on `sharing` to let concurrent callers share a query,
+  and on `handover` to decide which view the iterating task gets.
 - `overview` adds links and statistics.
 - `explain`, `notices`, `json_values` and `serialize` format the results as text and as JSON.
 """

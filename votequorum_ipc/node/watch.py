@@ -7,21 +7,19 @@ sends no notifications. `liveness` decides when to query and when to give up, an
 call is cancelled.
 
 Concurrent calls share queries (see `sharing`). Each query produces one view, with the changes since the
-previous query. The changes are also accumulated in an `_Iteration`, so that the iterating task sees every
-change, no matter which task ran the query.
+previous query. `handover` makes sure that the iterating task sees every change, no matter which task ran the
+query.
 """
 
 from __future__ import annotations
 
-import collections
 import contextlib
 import math
 import os
 import threading
-from collections.abc import AsyncIterator, Collection, Hashable, Iterator
+from collections.abc import AsyncIterator, Collection, Coroutine, Hashable, Iterator
 from contextlib import AbstractAsyncContextManager
-from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from .._runtime import backend
 from .._runtime.backend import current_time, shielded
@@ -29,19 +27,11 @@ from .._runtime.backend_protocol import Event
 from ..addresses import locate
 from ..errors import BadHandle, BeingDecided, Busy, CsError, InvalidParam, NotExist
 from ..ipc.connecting import PLAIN_WITH
-from ..types import (
-    Change,
-    ClusterStatus,
-    Connected,
-    QuorumChanged,
-    QuorumState,
-    QuorumType,
-    QuorumView,
-    RingId,
-)
+from ..types import Change, ClusterStatus, QuorumState, QuorumType, QuorumView, RingId
 from .callers import calling_task, records_caller
 from .explain import why_not_quorate, why_undecided
 from .failover import FailoverTimes
+from .handover import Handover, Origin
 from .liveness import DECISION_SHARE
 from .liveness import DEFAULT_TIMEOUT as DEFAULT_TIMEOUT
 from .poller import Poller
@@ -58,49 +48,6 @@ _NO_PROVIDER: Final = (
     "corosync is running without a quorum provider, so it always reports quorum; set "
     "'provider: corosync_votequorum' in the quorum section of corosync.conf, then restart corosync"
 )
-
-
-class _Iteration:
-    """The changes that the iterating task has not seen yet."""
-
-    def __init__(self, task: Hashable, seen: QuorumView | None) -> None:
-        self.task = task
-        """The task that most recently requested the next view."""
-        self._seen = seen
-        """The last view that the task has seen, if any."""
-        self.cancellations = 0
-        """How many calls have been cancelled since the task's last view."""
-        self._changes: collections.deque[Change] = collections.deque()
-        self._dropped = 0
-
-    @property
-    def quorate_ring(self) -> RingId | None:
-        """The ring of the task's last view, or None unless that view was QUORATE."""
-        if self._seen is None or not self._seen.quorate:
-            return None
-        return self._seen.ring_id
-
-    def add(self, view: QuorumView) -> None:
-        self._dropped += view.dropped
-        self._changes.extend(view.changes)
-        while len(self._changes) > CHANGE_LIMIT:
-            self._changes.popleft()
-            self._dropped += 1
-
-    def has_update(self, latest: QuorumView) -> bool:
-        """Return whether anything has changed since the task's last view."""
-        return bool(self._changes) or self._seen is None or latest.state is not self._seen.state
-
-    def take(self, latest: QuorumView) -> QuorumView:
-        """Return `latest`, extended to include all unseen changes. Those changes then count as seen."""
-        view = latest
-        if len(self._changes) != len(latest.changes) or self._dropped != latest.dropped:
-            view = replace(latest, changes=tuple(self._changes), dropped=self._dropped)
-        self._seen = latest
-        self.cancellations = 0
-        self._changes.clear()
-        self._dropped = 0
-        return view
 
 
 class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["QuorumWatcher"]):
@@ -131,19 +78,10 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         self._poller = Poller(self.services, patience, decision, self._record)
         self._require_provider = require_provider
 
-        self._changes: collections.deque[Change] = collections.deque()
-        """The changes to report in the next view."""
-        self._dropped = 0
-        self._interrupted = False
-        """Whether the state has changed since the last view, even if it has changed back."""
-        self._last: QuorumView | None = None
-
+        self._views = Handover(CHANGE_LIMIT)
         self._queries: SharedQuery[QuorumView | None] = SharedQuery()
         self._active_calls = 0
         self._active_loop: Hashable = None
-        self._last_poller: Hashable = None
-        """The last task that received a view from `current`."""
-        self._iteration: _Iteration | None = None
         self._iterating = False
         """Whether a task is waiting for the next view."""
         self._wakeup: Event | None = None
@@ -181,9 +119,14 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         Raises:
             BadHandle: If the watcher is closed.
         """
-        return await self._current(self._queries.started, calling_task())
+        return await self._current(calling_task())
 
-    async def _current(self, queries_before_call: int, task: Hashable) -> QuorumView:
+    def _current(self, task: Hashable) -> Coroutine[Any, Any, QuorumView]:
+        # This is a regular function, so that a thread reads the counter before it waits for the `RunLock`.
+        # All threads that are waiting for the lock can then share one query.
+        return self._query_after(self._queries.started, task)
+
+    async def _query_after(self, queries_before_call: int, task: Hashable) -> QuorumView:
         with self._calling():
             view = await self._queries.run(self._refresh, after=queries_before_call)
             while view is None:
@@ -191,9 +134,9 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
                 if self._poller.is_retrying:
                     await self._poller.wait_until_due()
                 view = await self._queries.run(self._refresh, after=queries_before_call)
-        self._last_poller = backend.current().current_task()
-        if self._iteration is not None and self._iteration.task == task and not self._iterating:
-            return self._iteration.take(view)
+        self._views.read(backend.current().current_task())
+        if self._views.iterator == task and not self._iterating:
+            return self._views.take()
         return view
 
     async def aclose(self) -> None:
@@ -229,86 +172,73 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         with self._calling():
             if self._iterating:
                 raise Busy("another task is already iterating over this watcher; use current() instead")
-            iteration = self._continue_iteration(task)
+            self._views.iterate(task)
             # A fresh query is better than an earlier call's view, unless the caller never waits for one.
-            if iteration.cancellations > 1:
-                view = self._take_left_over()
-                if view is not None:
-                    return view
+            if self._views.cancellations > 1 and self._has_saved_view():
+                return self._views.take()
             try:
-                return await self._wait_for_update(iteration)
+                return await self._wait_for_update()
             except (Exception, GeneratorExit, KeyboardInterrupt, SystemExit):
                 raise
             except BaseException:  # Each backend has its own exception for a cancellation.
-                iteration.cancellations += 1
-                await self._complete_query(iteration)
+                self._views.cancellations += 1
+                await self._complete_query()
                 raise
 
-    async def _wait_for_update(self, iteration: _Iteration) -> QuorumView:
+    async def _wait_for_update(self) -> QuorumView:
+        views = self._views
         queries_before_call = self._queries.started
-        # A view from an earlier query may be outdated, so use it only to stop a task that relies on quorum.
-        relies_on_quorum = iteration.quorate_ring is not None
-        outdated = None if relies_on_quorum else self._last
+        view_before_call = views.latest
+        relies_on_quorum = views.quorate_ring is not None
         try:
             self._iterating = True
             while True:
-                if not self._has_unseen_view(iteration):
+                if not self._has_unseen_view():
                     self._wakeup = backend.current().event()
                     await self._poller.wait_until_due(self._wakeup)
-                    view = None if self._last is outdated else self._last
-                    if view is not None and not view.quorate and iteration.has_update(view):
-                        return iteration.take(view)  # Another call has just found this, so don't delay it.
+                    origin = Origin.EARLIER if views.latest is view_before_call else Origin.OVERLAPPING
+                    if views.offers(origin):
+                        return views.take()
                 # Join a query that is in flight, but do not reuse one that has already completed.
                 after = self._queries.completed
                 if not relies_on_quorum:
                     after = max(after, queries_before_call)
                 view = await self._queries.run(self._refresh, after=after)
-                is_fresh = self._queries.completed > queries_before_call
-                if view is not None and iteration.has_update(view) and (is_fresh or not view.quorate):
-                    return iteration.take(view)
+                origin = Origin.FRESH if self._queries.completed > queries_before_call else Origin.OVERLAPPING
+                if view is not None and views.offers(origin):
+                    return views.take()
         finally:
             self._iterating = False
             self._wakeup = None
 
-    async def _complete_query(self, iteration: _Iteration) -> None:
+    async def _complete_query(self) -> None:
         """If a query is due when a call is cancelled, run it for the grace period and keep its view."""
 
         async def query() -> None:
             with contextlib.suppress(BadHandle):
                 await self._queries.run(self._refresh, after=self._queries.started)
 
-        if self._left_over() is None and (self._has_unseen_view(iteration) or self._poller.is_due()):
+        if not self._has_saved_view() and (self._has_unseen_view() or self._poller.is_due()):
             grace_period = self._poller.on_cancel()
             if grace_period > 0:
                 await shielded(grace_period, query)
 
-    def _left_over(self) -> QuorumView | None:
-        """Return the update that a cancelled call didn't get to return, if it is still safe to report."""
-        iteration = self._iteration
-        view = self._last
-        if iteration is None or view is None or not iteration.cancellations or not iteration.has_update(view):
-            return None
-        if view.quorate and (self._changes or not self._poller.is_up_to_date()):
-            return None
-        return view
+    def _has_saved_view(self) -> bool:
+        """Return whether a cancelled call has left an update that is still safe to report."""
+        views = self._views
+        if not views.cancellations or not views.has_update:
+            return False
+        return views.offers(Origin.SAVED_AND_VALID if self._poller.is_up_to_date() else Origin.SAVED)
 
-    def _take_left_over(self) -> QuorumView | None:
-        view = self._left_over()
-        if view is None or self._iteration is None:
-            return None
-        return self._iteration.take(view)
+    async def _take_saved_view(self) -> QuorumView | None:
+        """For the blocking watcher, which can still return a view after its timeout has expired."""
+        if self._has_saved_view():
+            return self._views.take()
+        return None
 
-    def _continue_iteration(self, task: Hashable) -> _Iteration:
-        if self._iteration is None:
-            # Return the first view immediately, unless this task has already seen the state via `current`.
-            seen = self._last if self._last_poller == task else None
-            self._iteration = _Iteration(task, seen)
-        self._iteration.task = task
-        return self._iteration
-
-    def _has_unseen_view(self, iteration: _Iteration) -> bool:
+    def _has_unseen_view(self) -> bool:
         """Return whether another call has found a change, so that the iterator need not wait for one."""
-        return self._last is not None and iteration.has_update(self._last) and not self._poller.is_retrying
+        return self._views.has_update and not self._poller.is_retrying
 
     def _wake_iterator(self) -> None:
         if self._wakeup is not None:
@@ -318,9 +248,8 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
 
     def _relied_on_ring(self) -> RingId | None:
         """Return the ring of the iterating task's last view, if that was QUORATE and the task is waiting."""
-        iteration = self._iteration
-        if iteration is not None and (self._iterating or iteration.cancellations):
-            return iteration.quorate_ring
+        if self._iterating or self._views.cancellations:
+            return self._views.quorate_ring
         return None
 
     async def _refresh(self) -> QuorumView | None:
@@ -330,25 +259,15 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         if result is None:
             return None
         view = self._view(result)
-        if self._iteration is not None:
-            self._iteration.add(view)
-            if self._iteration.has_update(view):
-                self._wake_iterator()
-        self._last = view
-        self._changes.clear()
-        self._dropped = 0
-        self._interrupted = False
+        self._views.publish(view)
+        if self._views.has_update:
+            self._wake_iterator()
         return view
 
     # --- Views ---
 
     def _record(self, change: Change) -> None:
-        if isinstance(change, Connected | QuorumChanged):
-            self._interrupted = True
-        self._changes.append(change)
-        if len(self._changes) > CHANGE_LIMIT:
-            self._changes.popleft()
-            self._dropped += 1
+        self._views.record(change)
         self._wake_iterator()
 
     def _view(self, result: ClusterStatus | CsError) -> QuorumView:
@@ -376,13 +295,11 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
             state = QuorumState.NOT_QUORATE
             reason = why_not_quorate(status) or "corosync reports that this node is not quorate"
 
-        if self._last is not None and self._last.state is state and not self._interrupted:
-            since = self._last.since
-        else:
-            since = current_time()
-        changes = tuple(self._changes)
+        since = self._views.state_since(state, current_time())
+        pending = self._views.pending
+        asked_at = self._poller.queried_at
         return QuorumView(
-            state, since, status, changes, self._dropped, error, reported, self._poller.queried_at, reason
+            state, since, status, tuple(pending.changes), pending.dropped, error, reported, asked_at, reason
         )
 
 

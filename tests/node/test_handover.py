@@ -1,0 +1,64 @@
+"""Tests the rule by which the iterating task gets a view."""
+
+import pytest
+
+from votequorum_ipc import Connected, ExpectedVotesChanged, QuorumState, QuorumView, cluster_status
+from votequorum_ipc.node.handover import Handover, Origin
+from votequorum_ipc.testing import simulated_cluster
+
+QUORATE, NOT_QUORATE, UNKNOWN = QuorumState.QUORATE, QuorumState.NOT_QUORATE, QuorumState.UNKNOWN
+
+
+@pytest.fixture
+async def publish(autojump_clock):
+    async with simulated_cluster(1) as cluster:
+        status = await cluster_status(cluster.address(1))
+
+    def publish(views, state, *changes):
+        for change in changes:
+            views.record(change)
+        pending = views.pending
+        known = None if state is UNKNOWN else status
+        views.publish(QuorumView(state, 0, known, tuple(pending.changes), pending.dropped, None))
+
+    return publish
+
+
+@pytest.fixture
+def views():
+    views = Handover(limit=2)
+    views.iterate("task")
+    return views
+
+
+@pytest.mark.parametrize(
+    ("seen", "latest", "origins"),
+    [
+        (QUORATE, QUORATE, set()),
+        (UNKNOWN, UNKNOWN, set()),
+        (UNKNOWN, QUORATE, {Origin.FRESH, Origin.SAVED_AND_VALID}),
+        (QUORATE, UNKNOWN, set(Origin)),
+        (QUORATE, NOT_QUORATE, set(Origin)),
+        (UNKNOWN, NOT_QUORATE, set(Origin) - {Origin.EARLIER}),
+    ],
+)
+async def test_offer_depends_on_origin(views, publish, seen, latest, origins):
+    publish(views, seen)
+    views.take()
+    publish(views, latest)
+    assert {origin for origin in Origin if views.offers(origin)} == origins
+
+
+async def test_waiting_change_voids_saved_quorum(views, publish):
+    publish(views, QUORATE)
+    views.record(Connected())
+    assert not views.offers(Origin.SAVED_AND_VALID)
+
+
+async def test_unseen_changes_accumulate_up_to_limit(views, publish):
+    changes = [ExpectedVotesChanged(votes) for votes in range(5)]
+    publish(views, QUORATE, *changes[:3])
+    publish(views, QUORATE, *changes[3:])
+    view = views.take()
+    assert (view.changes, view.dropped) == (tuple(changes[3:]), 3)
+    assert not views.has_update

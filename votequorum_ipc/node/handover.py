@@ -1,0 +1,155 @@
+"""Holds a watcher's changes and its latest view, and decides which view the iterating task may have.
+
+`Handover` has no I/O and no clock. Any task's query can produce the latest view, and so can the query of a
+call that was cancelled. Whether the iterating task gets that view depends on its `Origin`:
+
+| origin | a QUORATE view | any other view |
+|---|---|---|
+| `FRESH` | yes | yes |
+| `OVERLAPPING` | no | yes |
+| `EARLIER` | no | if the task's last view was QUORATE |
+| `SAVED` | no | yes |
+| `SAVED_AND_VALID` | if no change is waiting | yes |
+
+In every case, the view must also tell the task something new.
+"""
+
+from __future__ import annotations
+
+import collections
+import enum
+from collections.abc import Hashable, Iterable
+from dataclasses import replace
+
+from ..types import Change, Connected, QuorumChanged, QuorumState, QuorumView, RingId
+
+
+class Origin(enum.Enum):
+    """How the query behind the latest view relates to the call that wants the next view."""
+
+    FRESH = enum.auto()
+    """The query began during the call, and the call has waited for it."""
+    OVERLAPPING = enum.auto()
+    """The query ended during the call."""
+    EARLIER = enum.auto()
+    """The query ended before the call."""
+    SAVED = enum.auto()
+    """The query ended before the call, and the caller's timeout seems too short for another one."""
+    SAVED_AND_VALID = enum.auto()
+    """Like `SAVED`, but the query is recent, and corosync has sent nothing since."""
+
+
+class _ChangeLog:
+    """The newest changes, and the number of older ones that didn't fit."""
+
+    def __init__(self, limit: int) -> None:
+        self.changes: collections.deque[Change] = collections.deque()
+        self.dropped = 0
+        self._limit = limit
+
+    def extend(self, changes: Iterable[Change], dropped: int = 0) -> None:
+        self.dropped += dropped
+        self.changes.extend(changes)
+        while len(self.changes) > self._limit:
+            self.changes.popleft()
+            self.dropped += 1
+
+    def clear(self) -> None:
+        self.changes.clear()
+        self.dropped = 0
+
+
+class Handover:
+    """The views of one watcher, and what the iterating task has seen of them.
+
+    Args:
+        limit: The maximum number of changes in one view.
+    """
+
+    def __init__(self, limit: int) -> None:
+        self.latest: QuorumView | None = None
+        self.pending = _ChangeLog(limit)
+        """The changes since the latest view."""
+        self.iterator: Hashable = None
+        """The task that most recently requested the next view, if any."""
+        self.cancellations = 0
+        """How many of the iterator's calls have been cancelled since its last view."""
+        self._unseen = _ChangeLog(limit)
+        """The changes up to the latest view that the iterator has not seen."""
+        self._seen: QuorumView | None = None
+        """The iterator's last view."""
+        self._last_reader: Hashable = None
+        """The last task that received a view from `current`."""
+        self._is_interrupted = False
+
+    # --- Producing views ---
+
+    def record(self, change: Change) -> None:
+        """Keep a change for the next view."""
+        if isinstance(change, Connected | QuorumChanged):
+            self._is_interrupted = True
+        self.pending.extend([change])
+
+    def state_since(self, state: QuorumState, now: float) -> float:
+        """Return the time since which `state` has held without interruption, if the next view reports it."""
+        if self.latest is not None and self.latest.state is state and not self._is_interrupted:
+            return self.latest.since
+        return now
+
+    def publish(self, view: QuorumView) -> None:
+        """Make `view` the latest view. It must contain the `pending` changes."""
+        if self.iterator is not None:
+            self._unseen.extend(view.changes, view.dropped)
+        self.latest = view
+        self.pending.clear()
+        self._is_interrupted = False
+
+    # --- Handing views over ---
+
+    def iterate(self, task: Hashable) -> None:
+        """Make `task` the iterator."""
+        if self.iterator is None and self._last_reader == task:
+            self._seen = self.latest  # The task already knows the state from `current`.
+        self.iterator = task
+
+    @property
+    def quorate_ring(self) -> RingId | None:
+        """The ring of the iterator's last view, or None unless that view was QUORATE."""
+        if self._seen is None or not self._seen.quorate:
+            return None
+        return self._seen.ring_id
+
+    @property
+    def has_update(self) -> bool:
+        """Whether the latest view would tell the iterator something new."""
+        if self.iterator is None or self.latest is None:
+            return False
+        return bool(self._unseen.changes) or self._seen is None or self.latest.state is not self._seen.state
+
+    def offers(self, origin: Origin) -> bool:
+        """Return whether the iterator may have the latest view. This implements the table above."""
+        if self.latest is None or not self.has_update:
+            return False
+        if origin is Origin.FRESH:
+            return True
+        if self.latest.quorate:
+            return origin is Origin.SAVED_AND_VALID and not self.pending.changes
+        if origin is Origin.EARLIER:
+            return self.quorate_ring is not None
+        return True
+
+    def take(self) -> QuorumView:
+        """Return the latest view with all changes that the iterator has not seen. They then count as seen."""
+        view = self.latest
+        assert view is not None
+        self._seen = view
+        self.cancellations = 0
+        unseen = self._unseen
+        if len(unseen.changes) != len(view.changes) or unseen.dropped != view.dropped:
+            view = replace(view, changes=tuple(unseen.changes), dropped=unseen.dropped)
+        unseen.clear()
+        return view
+
+    def read(self, task: Hashable) -> None:
+        """Record that `current` has returned the latest view to `task`."""
+        self._last_reader = task
