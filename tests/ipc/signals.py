@@ -1,15 +1,53 @@
-"""A helper for interrupting a blocking call with a real signal."""
+"""Helpers for interrupting a blocking call with a real or a simulated signal."""
 
 from __future__ import annotations
 
 import contextlib
 import signal
+import sys
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from types import FrameType
 from typing import Any
 
 from harness.waiting import eventually
+
+
+class Raised(TimeoutError):
+    """The exception from our simulated alarm handler. It is an OSError, but not from a system call."""
+
+
+def _is_finalizing(frame: FrameType | None) -> bool:
+    """Whether this frame runs on behalf of the garbage collector."""
+    while frame is not None and "/votequorum_ipc/" in frame.f_code.co_filename:
+        if frame.f_code.co_name == "__del__":
+            return True
+        frame = frame.f_back
+    return False
+
+
+@contextlib.contextmanager
+def signal_at(place: int, handler: Callable[[], object] | None = None) -> Iterator[None]:
+    """Call `handler`, or raise `Raised`, at the library's nth place where a signal handler could run."""
+    count = 0
+
+    def at(frame: FrameType, event: str, argument: object) -> None:
+        nonlocal count
+        if event in ("call", "c_return") and "/votequorum_ipc/" in frame.f_code.co_filename:
+            if _is_finalizing(frame) or isinstance(argument, GeneratorExit):
+                return  # Python ignores exceptions raised there
+            count += 1
+            if count == place:
+                if handler is None:
+                    raise Raised
+                handler()
+
+    sys.setprofile(at)
+    try:
+        yield
+    finally:
+        sys.setprofile(None)
 
 
 @contextlib.contextmanager

@@ -11,17 +11,15 @@ import contextlib
 import gc
 import itertools
 import select
-import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from types import FrameType
 from unittest import mock
 
 import pytest
 
 from harness.waiting import DEADLINE, eventually
 from tests.ipc.programs import in_child
-from tests.ipc.signals import signal_while_waiting
+from tests.ipc.signals import Raised, signal_at, signal_while_waiting
 from tests.support import assert_no_leaks
 from votequorum_ipc import (
     BadHandle,
@@ -42,42 +40,6 @@ from votequorum_ipc.ipc import lifetime, wait_for_any
 from votequorum_ipc.testing import simulated_cluster_in_process
 
 UNKNOWN = 99
-
-
-class Raised(TimeoutError):
-    """The exception from our simulated alarm handler. It is an OSError, but not from a system call."""
-
-
-def _is_finalizing(frame: FrameType | None) -> bool:
-    """Whether this frame runs on behalf of the garbage collector."""
-    while frame is not None and "/votequorum_ipc/" in frame.f_code.co_filename:
-        if frame.f_code.co_name == "__del__":
-            return True
-        frame = frame.f_back
-    return False
-
-
-@contextlib.contextmanager
-def signal_at(place: int, handler: Callable[[], object] | None = None) -> Iterator[None]:
-    """Call `handler`, or raise `Raised`, at the library's nth place where a signal handler could run."""
-    count = 0
-
-    def at(frame: FrameType, event: str, argument: object) -> None:
-        nonlocal count
-        if event in ("call", "c_return") and "/votequorum_ipc/" in frame.f_code.co_filename:
-            if _is_finalizing(frame) or isinstance(argument, GeneratorExit):
-                return  # Python ignores exceptions raised there
-            count += 1
-            if count == place:
-                if handler is None:
-                    raise Raised
-                handler()
-
-    sys.setprofile(at)
-    try:
-        yield
-    finally:
-        sys.setprofile(None)
 
 
 def is_interrupted(call: Callable[[], object], place: int) -> bool:

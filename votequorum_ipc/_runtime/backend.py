@@ -7,7 +7,6 @@ The backends use the trio or asyncio that the program has imported, so blocking 
 
 from __future__ import annotations
 
-import os
 import sys
 import threading
 from collections.abc import Callable, Coroutine
@@ -15,6 +14,7 @@ from typing import Any, Final
 
 from .asyncio_backend import AsyncioBackend
 from .backend_protocol import Backend, Scope
+from .forking import call_in_child
 from .run_lock import RunLock
 from .trio_backend import TrioBackend
 
@@ -64,7 +64,7 @@ def _forget_other_threads() -> None:
             run = run.outer
 
 
-os.register_at_fork(after_in_child=_forget_other_threads)
+call_in_child(_forget_other_threads)
 
 _BACKEND_CLASSES: Final[dict[str, Callable[[], Backend]]] = {"trio": TrioBackend, "asyncio": AsyncioBackend}
 

@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 from ..errors import BadHandle, Busy, Timeout, is_system_error
 from .backend import BLOCKING_RUNS, NO_LOOP, BlockingRun
 from .backend_protocol import INFINITY, Edges, Event, TaskGroup
+from .forking import notice_fork
 from .polling import OneShotFlag, PollableFlag, new_poller
 from .run_lock import RunLock
 
@@ -82,6 +83,7 @@ def run_blocking(
         BadHandle: The process forked while another thread was using the lock.
         RuntimeError: The coroutine waited for something that needs an event loop.
     """
+    notice_fork()
     outer = BLOCKING_RUNS.get(threading.get_ident())
     if outer is not None and _runs_with_lock(outer, lock):
         coroutine.close()
@@ -106,6 +108,7 @@ def close_blocking(
         with contextlib.suppress(BadHandle, Timeout):
             close_blocking(close, timeout, lock)
 
+    notice_fork()
     if lock is not None and lock.is_orphaned:
         return  # the child released its copies of the connections when it was forked
     outer = BLOCKING_RUNS.get(threading.get_ident())

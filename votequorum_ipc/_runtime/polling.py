@@ -16,6 +16,7 @@ from types import BuiltinFunctionType
 from typing import Final, Protocol
 
 from .._util.green import original
+from .forking import close_in_child, delays_fork
 
 _EVENTFD_INCREMENT: Final = (1).to_bytes(8, sys.byteorder)
 
@@ -84,8 +85,14 @@ class OneShotFlag(socket.socket):
     exception from a signal handler therefore can't leak it.
     """
 
+    @delays_fork
     def __init__(self) -> None:
         super().__init__(socket.AF_UNIX, socket.SOCK_DGRAM)
+        close_in_child(self)
+
+    @delays_fork
+    def close(self) -> None:
+        super().close()
 
     def set(self) -> None:
         """Make the file descriptor readable. Does nothing after `close`."""
@@ -112,6 +119,7 @@ class PollableFlag:
         except (AttributeError, OSError):
             # Python was built without eventfd(), or a seccomp filter rejects it.
             self._read_fd, self._write_fd = os.pipe()
+        close_in_child(self)
 
     def fileno(self) -> int:
         return self._read_fd
@@ -126,6 +134,7 @@ class PollableFlag:
             self._is_set = False
             os.read(self._read_fd, len(_EVENTFD_INCREMENT))
 
+    @delays_fork
     def close(self) -> None:
         """Close the file descriptor. Afterwards, all methods do nothing."""
         if self._is_closed:

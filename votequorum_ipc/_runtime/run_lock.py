@@ -12,11 +12,12 @@ try to release it. They are never acquired recursively.
 from __future__ import annotations
 
 import contextlib
-import os
 import threading
 import weakref
 from collections.abc import Callable
 from typing import Final
+
+from .forking import call_in_child
 
 _NO_TIMEOUT: Final = -1
 
@@ -90,4 +91,4 @@ def _reset_after_fork() -> None:
         lock._reset()
 
 
-os.register_at_fork(after_in_child=_reset_after_fork)
+call_in_child(_reset_after_fork)

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import contextlib
 import contextvars
-import os
 import socket
 from collections.abc import Iterator
 from typing import Final
 
+from .._runtime.forking import notice_fork
 from ..ring.sockets import hang_up
 
 _enclosing: Final = contextvars.ContextVar[tuple[list[socket.socket], ...]]("attempts", default=())
@@ -24,7 +24,6 @@ class Attempts:
 
     def __init__(self) -> None:
         self._sockets: dict[object, list[socket.socket]] = {}
-        self._pid = os.getpid()
 
     @contextlib.contextmanager
     def attempt(self) -> Iterator[None]:
@@ -32,7 +31,6 @@ class Attempts:
         key = object()
         outer = _enclosing.get()
         try:
-            self._pid = os.getpid()
             self._sockets[key] = []
             _enclosing.set((*outer, self._sockets[key]))
             yield
@@ -42,8 +40,7 @@ class Attempts:
 
     def abort(self) -> None:
         """Make the attempts in progress fail with `Library`."""
-        if os.getpid() != self._pid:
-            return  # after a fork, the sockets are the parent's
+        notice_fork()  # a child must not shut down its parent's sockets
         for sockets in self._sockets.values():
             for sock in sockets:
                 hang_up(sock)

@@ -17,6 +17,7 @@ from collections.abc import Collection
 from typing import Any, Final, NamedTuple
 
 from .._runtime.backend import current
+from .._runtime.forking import close_in_child, delays_fork
 from ..addresses import KNOWN_SERVICES, Address, locate
 from ..errors import CsError, Library, TooBig, error_from_errno, is_system_error
 from ..ring.sockets import Credentials, credentials, receive_all, send_all
@@ -48,6 +49,7 @@ async def set_up(
     """
     if isinstance(address, socket.socket):
         sock = address
+        close_in_child(sock)
         where = "the given socket"
     else:
         sock, where = _open(service, address)
@@ -71,7 +73,7 @@ async def set_up(
             )
 
     with contextlib.ExitStack() as cleanup:
-        cleanup.callback(sock.close)
+        cleanup.callback(_close, sock)
         attempts.track(sock)
         try:
             backend = current()
@@ -106,7 +108,7 @@ async def set_up(
 def _open(service: str, address: str | os.PathLike[str] | None) -> tuple[socket.socket, str]:
     target, where = locate(service, address)
     try:
-        sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC)
+        sock = _new_socket()
     except OSError as error:
         raise error_from_errno(error.errno, f"cannot open a socket: {error.strerror}") from error
     try:
@@ -116,9 +118,21 @@ def _open(service: str, address: str | os.PathLike[str] | None) -> tuple[socket.
         # the backlog is full.
         sock.connect(target)
     except OSError as error:
-        sock.close()
+        _close(sock)
         raise unreachable(service, address, where, error) from error
     return sock, where
+
+
+@delays_fork
+def _new_socket() -> socket.socket:
+    sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC)
+    close_in_child(sock)
+    return sock
+
+
+@delays_fork
+def _close(sock: socket.socket) -> None:
+    sock.close()
 
 
 def nothing_listens(error: CsError) -> bool:

@@ -15,7 +15,6 @@ from __future__ import annotations
 
 import atexit
 import enum
-import os
 import sys
 import threading
 import warnings
@@ -24,6 +23,7 @@ from typing import Final
 
 from .._runtime.backend import current_run_lock, shielded, sleep
 from .._runtime.backend_protocol import Backend
+from .._runtime.forking import call_in_child, delays_fork, notice_fork
 from .._runtime.readiness import Readiness
 from ..errors import BadHandle, Library
 from . import lingering
@@ -98,6 +98,7 @@ class Lifetime:
 
     def is_accessible(self) -> bool:
         """Return whether the connection is open, and the calling thread may use it."""
+        notice_fork()
         return self.state is OPEN and (self.run_lock is not None or threading.get_ident() == self._thread)
 
     def check_open(self) -> None:
@@ -115,6 +116,7 @@ class Lifetime:
 
     def check_thread(self) -> None:
         """Raise `BadHandle` if the connection is open and belongs to another thread."""
+        notice_fork()
         if self.state is OPEN:
             self.check_open()
 
@@ -134,16 +136,22 @@ class Lifetime:
         """See `Connection.fileno`. The file descriptor is created on first use."""
         self.check_open()
         if self._readiness is None:
-            transport = self._resources.transport
-            readiness = Readiness(transport.event_socket, transport.setup_socket)
-            self._exchange.events.report_to(readiness)
-            self._readiness = readiness
+            return self._create_readiness().fileno()
         return self._readiness.fileno()
+
+    @delays_fork
+    def _create_readiness(self) -> Readiness:
+        transport = self._resources.transport
+        readiness = Readiness(transport.event_socket, transport.setup_socket)
+        self._exchange.events.report_to(readiness)
+        self._readiness = readiness
+        return readiness
 
     # --- closing ---
 
     async def aclose(self) -> None:
         """Close the connection, unless it is closed or another task is closing it."""
+        notice_fork()
         if self.state is not OPEN:
             return
         self.check_open()
@@ -158,6 +166,7 @@ class Lifetime:
 
     def close(self) -> None:
         """Close immediately. Waiting tasks get `BadHandle`. If interrupted, this may be called again."""
+        notice_fork()
         if self.state in (State.CLOSED, State.FORKED):
             return
         try:
@@ -173,6 +182,7 @@ class Lifetime:
         if self._exchange.error is None:
             self._waiting.poll()
 
+    @delays_fork
     def _release(self) -> None:
         if self._exchange.error is None:
             self._successor = self._exchange.hand_over()
@@ -196,6 +206,7 @@ class Lifetime:
 
         The connection is closed even if a warnings filter turns the warning into an exception.
         """
+        notice_fork()
         try:
             if self.state is OPEN and not self._is_adopted:
                 warnings.warn(f"unclosed {self!r}", ResourceWarning, source=self, stacklevel=1)
@@ -210,8 +221,6 @@ class Lifetime:
         """
         self.state = State.FORKED
         self._exchange.disable(self._forked_error())
-        if self.run_lock is not None:
-            self._waiting.close()
         if self._readiness is not None:
             self._readiness.close()
         self._resources.release_copy()
@@ -260,7 +269,7 @@ def _close_copies() -> None:
     _open.clear()
 
 
-os.register_at_fork(after_in_child=_close_copies)
+call_in_child(_close_copies)
 
 
 def _close_at_exit() -> None:
@@ -268,6 +277,7 @@ def _close_at_exit() -> None:
 
     If another thread could still be using a connection, we leave it for the kernel to close.
     """
+    notice_fork()
     for lifetime in list(_open):
         may_be_in_use = lifetime.run_lock is not None and threading.active_count() > 1
         if may_be_in_use or not lifetime.is_accessible():

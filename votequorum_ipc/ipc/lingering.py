@@ -13,10 +13,10 @@ daemon executes it before it notices the disconnect.
 from __future__ import annotations
 
 import logging
-import os
 import time
 from typing import Final
 
+from .._runtime.forking import call_in_child, delays_fork
 from ..errors import Library
 from .exchange import Exchange
 from .resources import Resources
@@ -35,9 +35,13 @@ _log: Final = logging.getLogger("votequorum_ipc")
 _lingering: Final[dict[Resources, Exchange]] = {}
 """A thread removes an entry before it touches the connection, so no two threads ever use the same one."""
 
+_unreleased: Final[set[Resources]] = set()
+"""The resources that a forked child must release. This includes those that a thread is using."""
+
 
 def linger(resources: Resources, exchange: Exchange) -> None:
     """Take ownership of `resources`, and keep them until `exchange` has received its responses."""
+    _unreleased.add(resources)
     _lingering[resources] = exchange
 
 
@@ -94,14 +98,17 @@ def _is_pending(resources: Resources, exchange: Exchange) -> bool:
     return not exchange.is_idle()
 
 
+@delays_fork
 def _release(resources: Resources, exchange: Exchange) -> None:
+    _unreleased.discard(resources)
     resources.release(is_lost=isinstance(exchange.error, Library))
 
 
 def _release_copies() -> None:
-    for resources in _lingering:
+    for resources in _unreleased:
         resources.release_copy()
+    _unreleased.clear()
     _lingering.clear()
 
 
-os.register_at_fork(after_in_child=_release_copies)
+call_in_child(_release_copies)

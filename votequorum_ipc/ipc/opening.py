@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection
 from typing import Final
 
 from .._runtime.backend import current
+from .._runtime.forking import delays_fork, notice_fork
 from .._runtime.polling import new_epoll
 from ..addresses import Address
 from ..errors import CsError, InvalidParam, NotSupported, error_from_errno
@@ -74,6 +75,7 @@ async def connect(
     if not 0 < max_msg_size < 1 << 32:
         raise InvalidParam(f"max_msg_size must be a positive uint32, got {max_msg_size}")
     current()  # raises RuntimeError if no backend is running
+    notice_fork()
     lingering.release_finished()
     return _open_transport(await set_up(service, max_msg_size, address, server_uids))
 
@@ -106,6 +108,7 @@ async def connect_for(
     return connection
 
 
+@delays_fork
 def _open_transport(setup: Setup) -> Connection:
     service = setup.service
     with contextlib.ExitStack() as cleanup:

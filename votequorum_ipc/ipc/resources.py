@@ -11,6 +11,7 @@ from __future__ import annotations
 import os
 import select
 
+from .._runtime.forking import delays_fork
 from ..ring.sockets import HANG_UP
 from .handshake import Setup
 from .transport import Transport
@@ -54,6 +55,7 @@ class Resources:
         self.transport.close_copy()
 
 
+@delays_fork
 def _has_exited(pid: int) -> bool:
     """Return whether a process is gone or is a zombie.
 

@@ -1,0 +1,93 @@
+"""Keeps a forked child away from its parent's connections.
+
+A child releases everything that it has inherited from us. Otherwise corosync wouldn't notice the death of the
+parent while the child lives. Two things make this harder than registering a hook with `os.register_at_fork`:
+
+- Another thread can fork while we have a file descriptor that no object refers to yet, or any longer. Code
+  that opens or closes file descriptors therefore `delays_fork`.
+- Other code runs in the child before our hook does: earlier hooks, and the finalizers of whatever the other
+  threads kept in a `threading.local`. We therefore call `notice_fork` before we touch a connection.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import os
+import threading
+import weakref
+from collections.abc import Callable
+from typing import Final, ParamSpec, Protocol, TypeVar
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+_MAX_DELAY: Final = 1.0
+"""How long to wait for `_lock`, in seconds. Its holder never blocks, but a signal handler or a finalizer can
+interrupt the holder and wait for us. Leaking a file descriptor is better than a deadlock."""
+
+
+class _File(Protocol):
+    def close(self) -> None: ...
+
+
+_lock = threading.RLock()
+_pid = os.getpid()
+_files: Final = weakref.WeakSet[_File]()
+_handlers: Final[list[Callable[[], None]]] = []
+
+
+def delays_fork(function: Callable[P, T]) -> Callable[P, T]:
+    """Make other threads wait with forking until `function` has returned. It must not block."""
+
+    @functools.wraps(function)
+    def call(*args: P.args, **kwargs: P.kwargs) -> T:
+        try:
+            _acquire()
+            return function(*args, **kwargs)
+        finally:
+            try:  # noqa: SIM105 - a signal handler could raise inside contextlib.suppress()
+                _lock.release()
+            except RuntimeError:
+                pass  # the lock was never acquired
+
+    return call
+
+
+def close_in_child(file: _File) -> None:
+    """Close a forked child's copy of `file`. Closing it twice must be harmless."""
+    _files.add(file)
+
+
+def call_in_child(handler: Callable[[], None]) -> None:
+    """Call `handler` in a forked child, at least once."""
+    _handlers.append(handler)
+
+
+def notice_fork() -> None:
+    """If this process is a forked child that hasn't released what it inherited, do that now."""
+    if os.getpid() != _pid:
+        _start_child()
+
+
+def _start_child() -> None:
+    global _lock, _pid
+    _lock = threading.RLock()
+    _pid = os.getpid()
+    for handler in _handlers:
+        handler()
+    for file in list(_files):
+        file.close()
+    _files.clear()
+
+
+def _acquire() -> None:
+    _lock.acquire(timeout=_MAX_DELAY)
+
+
+def _release() -> None:
+    with contextlib.suppress(RuntimeError):  # `_acquire` timed out
+        _lock.release()
+
+
+os.register_at_fork(before=_acquire, after_in_parent=_release, after_in_child=_start_child)
