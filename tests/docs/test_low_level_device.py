@@ -77,8 +77,10 @@ def test_error_in_nursery_is_reported(start_daemon, fault):
 
 
 def test_error_outside_nursery_is_reported(start_daemon):
-    node = start_daemon(Config(quorum={"two_node": 1}))
+    node = start_daemon(Config(device=Device(votes=1)))
+    with node.namespace(), Votequorum.initialize() as vq:
+        vq.qdevice_register("another")
     done = node.run([sys.executable, "-c", PROGRAM])
     assert done.stderr.startswith("the device stopped: ")
-    assert "two_node" in done.stderr
+    assert "already registered" in done.stderr
     assert done.returncode == 1
