@@ -14,7 +14,20 @@ The futex method also works for counters that are not a `sem_t`. It can't post t
 1.2.3 or earlier, which stores -1 while it waits: adding 1 then loses the post. Handling that would need a
 compare-and-swap, which futex(2) doesn't offer.
 
-See futex(2), glibc's nptl/sem_post.c and `protocol_specs/libqb-ipc.md`.
+A trusted peer may use another C library than we do, as when a client in an Alpine container connects to the
+host's corosync. On a little-endian machine, glibc and musl both keep the count in the first word of a `sem_t`
+and the number of waiters in the second. They disagree on how to mark and wake a waiter, but without a waiter,
+both `sem_post` and `sem_trywait` only change the count, atomically. And there is no waiter:
+
+- The client never calls `sem_wait`. It waits on the setup socket instead.
+- libqb's server reads the count first, and then takes at most that many requests, so it doesn't block.
+- The exception is `Ring.unpublish`, after which the server may block for its 10 ms timeout. By then, the
+  client has finished using the semaphore, so it neither sees the waiter nor has to wake it.
+
+On a big-endian machine, glibc swaps the two words and musl doesn't, so both ends need the same C library.
+
+See futex(2), glibc's nptl/sem_post.c and sem_waitcommon.c, musl's src/thread/sem_post.c and sem_trywait.c,
+libqb's `qb_ipcs_dispatch_connection_request`, and `protocol_specs/libqb-ipc.md`.
 """
 
 from __future__ import annotations
