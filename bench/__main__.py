@@ -17,9 +17,11 @@ from harness import leftovers, requirements
 
 from . import machine
 from .measure import alternate, daemon_with_clients
-from .table import ROWS, table, update_page
+from .table import ROWS, control_spread, table, update_page
 
 RESULTS: Final = Path(__file__).parent / "results" / "latest.json"
+
+MAX_CONTROL_SPREAD: Final = 1.15
 
 
 @click.command()
@@ -40,11 +42,19 @@ def main(quick: bool, baseline: str | None, dry_run: bool, only: tuple[str, ...]
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # Otherwise every run would compile the package.
     rounds, calls = (1, 96) if quick else (20, 960)
     rows = [row for row in ROWS if not only or row.command in only]
+    if len(os.sched_getaffinity(0)) < 2:
+        rows = [row for row in rows if not row.two_cpus]
     with daemon_with_clients(baseline) as clients:
         measured = [(row, alternate(rounds, clients.sides(row, calls))) for row in rows]
     text = table(measured, machine.description(), baseline)
     click.echo(text)
     if not (quick or dry_run or only):
+        spread = control_spread(measured)
+        if spread > MAX_CONTROL_SPREAD:
+            raise click.ClickException(
+                f"the ctypes client's time varied by a factor of {spread:.2f}, so nothing was written; "
+                "repeat the run on an idle machine"
+            )
         results = [row._asdict() | {"rounds": rounds} for row, rounds in measured]
         RESULTS.write_text(json.dumps(results, indent=1) + "\n")
         update_page(text)

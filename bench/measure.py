@@ -1,7 +1,7 @@
 """Run the clients against a private corosync, and measure the CPU time of both ends.
 
 Everything runs on one CPU. The CPU time then equals the wall time on an idle machine, and other load has
-little effect on it.
+little effect on it. The exception is `Clients.run_on_two_cpus`, which needs an idle machine.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import resource
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Final
@@ -35,6 +36,12 @@ def cpu_time(pid: int) -> int:
     """Return the CPU time that a process has used, in nanoseconds."""
     tasks = Path(f"/proc/{pid}/task").glob("*/schedstat")
     return sum(int(task.read_text().split()[0]) for task in tasks)
+
+
+def pin(pid: int, cpu: int) -> None:
+    """Restrict all threads of a process to one CPU."""
+    for task in Path(f"/proc/{pid}/task").iterdir():
+        os.sched_setaffinity(int(task.name), {cpu})
 
 
 def program_cpu_time(argv: list[str]) -> float:
@@ -82,14 +89,29 @@ class Clients:
         count = max(1, calls // CALL_DIVISORS.get(command, 1))
         if command == "once":
             return self.start([*self._argv[name], "once"], count)
+        before = cpu_time(self._daemon.pid) + cpu_time(process.pid)
+        self._execute(name, command, count)
+        return (cpu_time(self._daemon.pid) + cpu_time(process.pid) - before) / count / 1e3
+
+    def run_on_two_cpus(self, name: str, command: str, calls: int) -> float:
+        """Return the elapsed time per call in microseconds, with corosync on another CPU than the client."""
+        cpus = os.sched_getaffinity(0)
+        pin(self._daemon.pid, min(cpus))
+        try:
+            started = time.perf_counter()
+            self._execute(name, command, calls)
+            return (time.perf_counter() - started) / calls * 1e6
+        finally:
+            pin(self._daemon.pid, max(cpus))
+
+    def _execute(self, name: str, command: str, count: int) -> None:
+        process = self._running[name]
         assert process.stdin
         assert process.stdout
-        before = cpu_time(self._daemon.pid) + cpu_time(process.pid)
         process.stdin.write(f"{command} {count}\n")
         process.stdin.flush()
         if not process.stdout.readline():
             raise RuntimeError(f"the {name} client exited during {command}")
-        return (cpu_time(self._daemon.pid) + cpu_time(process.pid) - before) / count / 1e3
 
     def start(self, argv: list[str], count: int) -> float:
         """Return the CPU time of one run of a program, in microseconds."""
@@ -99,13 +121,14 @@ class Clients:
 
     def sides(self, row: Row, calls: int) -> dict[str, Callable[[], float]]:
         """Return, for each column of a row, the function that measures one round."""
-        sides = {"ours": lambda: self.run(row.backend, row.command, calls)}
+        run = self.run_on_two_cpus if row.two_cpus else self.run
+        sides = {"ours": lambda: run(row.backend, row.command, calls)}
         if f"baseline {row.backend}" in self._running:
-            sides["baseline"] = lambda: self.run(f"baseline {row.backend}", row.command, calls)
+            sides["baseline"] = lambda: run(f"baseline {row.backend}", row.command, calls)
         if row.others:
-            sides["C"] = lambda: self.run("C", row.others, calls)
+            sides["C"] = lambda: run("C", row.others, calls)
         if row.others in CTYPES_COMMANDS:
-            sides["ctypes"] = lambda: self.run("ctypes", row.others, calls)
+            sides["ctypes"] = lambda: run("ctypes", row.others, calls)
         if row.tool:
             sides["tool"] = lambda: self.start(row.tool.split(), max(1, calls // CALL_DIVISORS["once"]))
         return sides
@@ -153,8 +176,6 @@ def daemon_with_clients(baseline: str | None = None) -> Iterator[Clients]:
         daemon = stack.enter_context(one_node(config, directory))
         stack.enter_context(daemon.host.namespace())
         clients = Clients(daemon, c_client, export(baseline, directory) if baseline else None, stack)
-        cpu = {max(os.sched_getaffinity(0))}
         for pid in (daemon.pid, *clients.pids()):
-            for task in Path(f"/proc/{pid}/task").iterdir():
-                os.sched_setaffinity(int(task.name), cpu)
+            pin(pid, max(os.sched_getaffinity(0)))
         yield clients

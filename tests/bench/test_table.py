@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from bench.__main__ import alternate
-from bench.table import ROWS, table, update_page
+from bench.table import ROWS, control_spread, table, update_page
 from harness.host import ROOT
 
 
@@ -31,6 +31,17 @@ def test_benchmarks_run_in_alternating_order() -> None:
     given = alternate(2, {"ours": lambda: side("ours"), "C": lambda: side("C")})
     assert log == ["ours", "C", "C", "ours", "ours", "C"]
     assert given == {"ours": [4, 5], "C": [3, 6]}
+
+
+def test_control_spread_compares_same_measurement() -> None:
+    one_cpu = ROWS[0]
+    measured = [
+        (one_cpu, {"ctypes": [20.0, 20.0, 90.0]}),
+        (one_cpu, {"ctypes": [30.0]}),
+        (one_cpu._replace(two_cpus=True), {"ctypes": [70.0]}),
+        (one_cpu._replace(others="connect"), {"ctypes": [6000.0]}),
+    ]
+    assert control_spread(measured) == 1.5
 
 
 def test_text_around_the_table_is_preserved(tmp_path: Path) -> None:
