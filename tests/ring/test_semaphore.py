@@ -19,7 +19,6 @@ from harness.waiting import eventually
 from votequorum_ipc import MessageError
 from votequorum_ipc.ring.files import create_shared_file
 from votequorum_ipc.ring.memory import GuardedMemory
-from votequorum_ipc.ring.platform import futex_number
 from votequorum_ipc.ring.semaphore import atomic_adder, create_semaphore, guarded_semaphore, value_offset
 from votequorum_ipc.wire.parts import offset_of
 from votequorum_ipc.wire.setup import CONTROL_BLOCK
@@ -49,7 +48,6 @@ def memory(path: str) -> Iterator[GuardedMemory]:
 COUNT_AFTER_CORRUPTION = """
 import os, struct, sys
 from votequorum_ipc.ring.memory import GuardedMemory
-from votequorum_ipc.ring.platform import futex_number
 from votequorum_ipc.ring.semaphore import guarded_semaphore, value_offset
 descriptor = os.open(sys.argv[1], os.O_RDWR)
 memory = GuardedMemory(descriptor, 4096)
@@ -93,8 +91,8 @@ print("woken", flush=True)
 """
 
 
-def _sleeps_on_a_futex(pid: int) -> bool:
-    return Path(f"/proc/{pid}/syscall").read_text().split()[0] == str(futex_number())
+def _is_sleeping(pid: int) -> bool:
+    return "State:\tS" in Path(f"/proc/{pid}/status").read_text()
 
 
 def test_waiter_using_a_different_libc_is_woken(memory: GuardedMemory, path: str) -> None:
@@ -103,8 +101,9 @@ def test_waiter_using_a_different_libc_is_woken(memory: GuardedMemory, path: str
         try:
             assert waiter.stdout
             pid = int(waiter.stdout.readline())
-            eventually(lambda: _sleeps_on_a_futex(pid), otherwise="it waits")
-            memory.words[1 - value_offset() // 4] = 0  # the number of waiters is the other word
+            waiters = 1 - value_offset() // 4  # the number of waiters is the other word
+            eventually(lambda: memory.words[waiters] and _is_sleeping(pid), otherwise="it waits")
+            memory.words[waiters] = 0
             guarded_semaphore(memory, 0).post()
             assert waiter.stdout.readline() == "woken\n"
         finally:

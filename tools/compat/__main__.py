@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from . import clone, results, site_packages
+from . import clone, prerequisites, results, site_packages
 from .cells import CELLS, Cell, Mode, select_cells
 from .chroot import ROOT, Chroot, SetupError, export
 from .machine import Machine, last_report
@@ -79,11 +79,10 @@ class Matrix:
         outcome = replace(outcome, seconds=seconds, commit=commit)
         if not self._pytest_args:  # Extra arguments may have deselected some tests.
             results.store(self.directory, outcome)
-        summary = (
-            "passed" if outcome.succeeded else outcome.problem or f"{len(outcome.unexplained)} tests failed"
-        )
+        failed = [*outcome.failures, *outcome.alone]
+        summary = "passed" if outcome.succeeded else outcome.problem or f"{len(failed)} tests failed"
         print(f"{cell.name}: {summary}, after {seconds / 60:.1f} minutes; log: {log}", flush=True)
-        for test in outcome.failures:
+        for test in failed:
             print(f"{cell.name}: failed: {test}", flush=True)
         return outcome
 
@@ -115,8 +114,7 @@ class Matrix:
         )
 
     def _from_prefix(self, cell: Cell, log: Path) -> Outcome:
-        if self._prefix is None:
-            return Outcome(cell, problem="this cell requires --corosync PREFIX or COROSYNC=PREFIX")
+        assert self._prefix is not None  # `prerequisites` has checked this.
         version_output = subprocess.run(
             [str(self._prefix / "sbin/corosync"), "-v"],
             env=os.environ | {"LD_LIBRARY_PATH": str(self._prefix / "lib")},
@@ -181,7 +179,7 @@ class Matrix:
         )
 
     def run_cell(self, cell: Cell, env: Environment, log: Path, versions: Versions) -> Outcome:
-        """Run a cell's tests, then retry the failed tests one at a time."""
+        """Run a cell's tests, then run the failed tests alone, to tell whether load is the cause."""
         # corosync runs with real-time priority. Under emulation, it leaves little CPU time for other workers.
         workers = 1 if cell.emulator else self._workers
         parallel = self._pytest(cell, env, log, workers, cell.paths)
@@ -274,7 +272,7 @@ def main() -> None:
     parser.add_argument("cells", nargs="*", metavar="CELL", help=f"one of {', '.join(c.name for c in CELLS)}")
     parser.add_argument("--corosync", type=Path, default=os.environ.get("COROSYNC"), metavar="PREFIX")
     parser.add_argument("--directory", type=Path, default=ROOT / ".compat", help="where the chroots are kept")
-    parser.add_argument("--out", type=Path, help="write the page to this file instead of stdout")
+    parser.add_argument("--out", type=Path, help="update the table in this page instead of printing it")
     parser.add_argument("--workers", type=int, default=4, help="number of parallel test workers (default: 4)")
     parser.add_argument(
         "--pytest",
@@ -292,13 +290,15 @@ def main() -> None:
         parser.error(
             "--directory must not be under /tmp or /run, because the tests mount over those directories"
         )
-    arguments.directory.mkdir(parents=True, exist_ok=True)
     prefix = Path(arguments.corosync) if arguments.corosync else None
+    if missing := prerequisites.missing(cells, prefix):
+        sys.exit("\n  ".join(["no cell was run; first:", *missing]))
+    arguments.directory.mkdir(parents=True, exist_ok=True)
     matrix = Matrix(arguments.directory.resolve(), prefix, arguments.workers, arguments.pytest)
     outcomes = [matrix.run(cell) for cell in cells]
     text = results.table(results.stored(matrix.directory))
     if arguments.out:
-        arguments.out.write_text(text)
+        results.update_page(arguments.out, text)
     else:
         print(text)
     sys.exit(not all(outcome.succeeded for outcome in outcomes))

@@ -9,8 +9,7 @@ on the architecture.
 from __future__ import annotations
 
 import enum
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 
 class Mode(enum.Enum):
@@ -105,15 +104,9 @@ class Cell:
     """The Debian packages to install in the chroot. If empty, we install whatever the cell's tests need."""
     unreleased: bool = False
     """Whether the suite is still in development. If so, we accept an expired package index."""
-    explained: Mapping[str, str] = field(default_factory=dict)
-    """Maps test id prefixes to the reasons for known failures, none of which are bugs in our code."""
     user: User = User.ROOT
     conda_python: str = ""
     """The version of Python to install from conda-forge; empty for the system's Python."""
-
-    def explanation(self, test: str) -> str:
-        """Return the known reason why a test fails in this cell, or an empty string."""
-        return next((why for start, why in self.explained.items() if test.startswith(start)), "")
 
 
 CELLS = (
@@ -129,6 +122,7 @@ CELLS = (
         user=User.ORDINARY,
         conda_python="3.14",
     ),
+    Cell("conda-3.15", "Debian 12, conda-forge Python", Mode.CLONE, ALL_TESTS, conda_python="3.15"),
     Cell(
         "debian-11",
         "Debian 11",
@@ -161,12 +155,6 @@ CELLS = (
         "bookworm",
         "arm64",
         "qemu-aarch64",
-        explained={
-            "tests/ring/test_semaphore.py::test_waiter_using_a_different_libc_is_woken": (
-                "The test waits for arm64's futex system call number to appear in /proc, but under qemu-user "
-                "/proc shows the host's number."
-            )
-        },
     ),
     Cell(
         "s390x",

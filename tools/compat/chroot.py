@@ -15,6 +15,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from .cells import ALL_TESTS, Cell
+from .prerequisites import BINFMT_ENTRIES
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -117,9 +118,7 @@ class Chroot:
         name = self.cell.emulator
         if not name or (_BINFMT / name).exists():
             return
-        entry = Path("/usr/lib/binfmt.d") / f"{name}.conf"
-        if not entry.exists():
-            raise SetupError(f"qemu-user-static, which provides {name}, is not installed")
+        entry = BINFMT_ENTRIES / f"{name}.conf"
         if not (_BINFMT / "register").exists():
             subprocess.run(["mount", "-t", "binfmt_misc", "binfmt_misc", str(_BINFMT)], check=True)
         (_BINFMT / "register").write_text(entry.read_text())

@@ -1,15 +1,13 @@
-"""Sets up a fresh copy of the checkout on this machine, using the `create` commands from the README."""
+"""Sets up a fresh copy of the checkout on this machine, using the `make` commands from the README."""
 
 from __future__ import annotations
 
 import os
 import pwd
-import shutil
 import subprocess
 from pathlib import Path
 
 from .cells import Cell, User
-from .chroot import SetupError
 
 _SYSTEM_PATH = "/usr/local/bin:/usr/bin:/bin"
 
@@ -32,8 +30,6 @@ def find_python(cell: Cell, directory: Path, log: Path) -> str:
         return "/usr/bin/python3"
     prefix = directory / f"conda-{cell.conda_python}"
     if not prefix.exists():
-        if not shutil.which("micromamba"):
-            raise SetupError("micromamba is not installed")
         command = ["micromamba", "create", "--yes", "--always-copy", "--prefix", str(prefix)]
         _run([*command, "--channel", "conda-forge", f"python={cell.conda_python}"], directory, log)
     return str(prefix / "bin" / "python3")

@@ -79,11 +79,8 @@ class Machine:
         """Download and unpack Debian's latest kernel, unless it is cached.
 
         Raises:
-            SetupError: If a required program is missing, or the kernel cannot be downloaded.
+            SetupError: If the kernel cannot be downloaded.
         """
-        for program in (_EMULATORS[self._cell.arch][0], "cpio"):
-            if not shutil.which(program):
-                raise SetupError(f"{program} is not installed")
         if self._images():
             return
         shutil.rmtree(self._kernel, ignore_errors=True)

@@ -1,8 +1,8 @@
 """The outcome of each cell, and the page that shows them.
 
 A cell can take an hour, so a run may cover only some cells. Outcomes are stored between runs, and the page
-shows the latest outcome of each cell with the commit that was tested. A failed test is retried alone, because
-parallel workers on a busy machine can make each other time out.
+shows the latest outcome of each cell with the commit that was tested. A failed test is run again alone, to
+show whether the load of the parallel workers is the cause. It counts as a failure either way.
 """
 
 from __future__ import annotations
@@ -47,12 +47,8 @@ class Outcome:
 
     @property
     def succeeded(self) -> bool:
-        """Whether at least one test passed and every failure has a known explanation."""
-        return not self.problem and not self.unexplained and self.passed > 0
-
-    @property
-    def unexplained(self) -> list[str]:
-        return [failure for failure in self.failures if not self.cell.explanation(failure)]
+        """Whether at least one test passed and none failed."""
+        return self.passed > 0 and not (self.problem or self.failures or self.alone)
 
 
 @dataclass(frozen=True)
@@ -107,28 +103,27 @@ def stored(directory: Path) -> list[Outcome]:
     return outcomes
 
 
-_HEAD = """# Compatibility
-
-The library requires 64-bit Linux and Python 3.11 or newer, and supports corosync 3.1.2 and newer. This
-table lists the supported platforms, and the commit that was tested on each.
-
-| platform | user | Python | corosync, libqb | result | commit | name |
+_HEAD = """| platform | user | Python | corosync, libqb | result | commit | name |
 |---|---|---|---|---|---|---|
 """
 
-_LEGEND = """To test a platform and update this page, run `make compat CELLS=NAME` as root on Debian 12.
-Failed tests are retried one at a time. `tools/compat/cells.py` lists the tests of each subset. Platforms
-that are not in the table, including other kernels and musl, are untested.
-"""
+_BEGIN, _END = "<!-- compat -->\n", "<!-- /compat -->"
+
+
+def update_page(page: Path, text: str) -> None:
+    """Replace the part of a page that is between the two markers."""
+    before, rest = page.read_text().split(_BEGIN)
+    _, after = rest.split(_END)
+    page.write_text(before + _BEGIN + text + _END + after)
 
 
 def table(outcomes: Iterable[Outcome]) -> str:
-    """Return the page: a row for every cell, followed by notes and failures."""
+    """Return a row for every cell, followed by notes and failures."""
     outcomes = list(outcomes)
     tested = {outcome.cell.name for outcome in outcomes}
     outcomes += [Outcome(cell, problem="untested") for cell in CELLS if cell.name not in tested]
     notes = [note for outcome in outcomes for note in _notes(outcome)]
-    return "\n".join([_HEAD + "\n".join(map(_row, outcomes)), "", _LEGEND, *notes, ""])
+    return "\n".join([_HEAD + "\n".join(map(_row, outcomes)), "", *notes, ""])
 
 
 def _row(outcome: Outcome) -> str:
@@ -148,10 +143,8 @@ def _row(outcome: Outcome) -> str:
 
 def _result(outcome: Outcome) -> str:
     subject = "the test suite" if outcome.cell.paths == ALL_TESTS else "a subset"
-    if outcome.failures:
+    if outcome.failures or outcome.alone:
         return f"{subject} has failures; see below"
-    if outcome.alone:
-        return f"{subject} passes ({len(outcome.alone)} on retry)"
     return f"{subject} passes"
 
 
@@ -163,5 +156,7 @@ def _notes(outcome: Outcome) -> list[str]:
     if outcome.problem and outcome.commit:
         notes.append(f"The run failed: {outcome.problem}")
     for test in outcome.failures:
-        notes.append(f"`{test}` failed. {cell.explanation(test) or 'The cause is unknown.'}")
+        notes.append(f"`{test}` failed.")
+    for test in outcome.alone:
+        notes.append(f"`{test}` failed, but passed when it ran alone.")
     return [f"- `{cell.name}`: {note}" for note in notes]

@@ -14,17 +14,11 @@ from tools.compat.__main__ import Environment, Matrix
 from tools.compat.cells import CELLS, Cell, Mode, select_cells
 from tools.compat.chroot import ROOT, Chroot
 from tools.compat.machine import init_script, last_report
-from tools.compat.results import Outcome, Report, Versions, read, store, stored, table
+from tools.compat.prerequisites import missing
+from tools.compat.results import Outcome, Report, Versions, read, store, stored, table, update_page
 from tools.compat.site_packages import name_of, read_requirements, write_commands
 
-CELL = Cell(
-    "a-cell",
-    "A cell",
-    Mode.INSIDE,
-    ("tests",),
-    "asuite",
-    explained={"tests/test_it.py::test_old[": "This corosync version lacks the call."},
-)
+CELL = Cell("a-cell", "A cell", Mode.INSIDE, ("tests",), "asuite")
 
 SUITE = """
 import pytest
@@ -53,6 +47,20 @@ def test_environments_are_selected_by_name() -> None:
     assert [cell.name for cell in select_cells(["i386"])] == ["i386"]
     with pytest.raises(ValueError, match="no such cell: vax; choose from debian-12"):
         select_cells(["vax"])
+
+
+def test_missing_prerequisites_are_named(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    lines = missing(select_cells(["debian-12", "debian-13", "debian-sid", "corosync-main"]), tmp_path)
+    assert "apt-get install mmdebstrap (for debian-13, debian-sid)" in lines
+    assert any("COROSYNC=PREFIX (for corosync-main)" in line for line in lines)
+
+
+def test_text_around_the_table_is_preserved(tmp_path: Path) -> None:
+    page = tmp_path / "page.md"
+    page.write_text("before\n<!-- compat -->\nold\n<!-- /compat -->\nafter\n")
+    update_page(page, "new\n")
+    assert page.read_text() == "before\n<!-- compat -->\nnew\n<!-- /compat -->\nafter\n"
 
 
 def test_requirements_are_read_from_pyproject() -> None:
@@ -93,19 +101,17 @@ def test_report_lists_passed_and_failed_runs() -> None:
             CELL, Versions("3.1.7", "2.0.6", "3.11.2"), passed=5, skipped=1, seconds=90, commit="0123abcd"
         ),
         Outcome(CELL, passed=4, failures=("tests/test_it.py::test_fails",)),
-        Outcome(CELL, passed=3, failures=("tests/test_it.py::test_old[shm]",)),
         Outcome(CELL, passed=2, alone=("tests/test_it.py::test_slow",)),
         Outcome(CELL, problem="mmdebstrap is not installed", commit="0123abcd"),
     ]
     text = table(outcomes)
     assert "| A cell | root | 3.11.2 | 3.1.7, 2.0.6 | the test suite passes | 0123abcd | `a-cell` |" in text
-    assert "`tests/test_it.py::test_fails` failed. The cause is unknown." in text
-    assert "`tests/test_it.py::test_old[shm]` failed. This corosync version lacks the call." in text
-    assert "| the test suite passes (1 on retry) |" in text
+    assert "`tests/test_it.py::test_fails` failed." in text
+    assert "`tests/test_it.py::test_slow` failed, but passed when it ran alone." in text
     assert text.count("| the test suite has failures; see below |") == 2
     assert "| Debian 11 | root |  |  | untested |" in text
     assert "mmdebstrap is not installed" in text
-    assert [outcome.succeeded for outcome in outcomes] == [True, False, True, True, False]
+    assert [outcome.succeeded for outcome in outcomes] == [True, False, False, False]
 
 
 PYTEST = """#!/bin/sh
