@@ -176,6 +176,11 @@ def refusal(service: str, where: str, number: int) -> CsError:
         message = f"corosync is still starting up and is not accepting connections on {where} yet; try again"
     elif number == errno.EMFILE:
         message = f"{_server_name(service)} is out of file descriptors and refused the connection on {where}"
+    elif number == errno.ENOSPC:
+        message = (
+            f"{_server_name(service)} refused the connection on {where}, because /dev/shm has no space left "
+            "for its buffers. Free some space there, or enlarge /dev/shm"
+        )
     elif number in errno.errorcode:
         reason = f"{errno.errorcode[number]} ({os.strerror(number)})"
         message = f"{where} refused the connection to {service!r}: {reason}"
