@@ -22,6 +22,7 @@ from ..types import (
     LinkChanged,
     LinkStatistics,
     LinkStatus,
+    NodeStatus,
     SchedulingMiss,
     TotemStatistics,
 )
@@ -50,12 +51,24 @@ _SAFE_MTU: Final = 482
 """An MTU that is large enough to carry data, regardless of the crypto settings."""
 
 
-async def minimum_mtu(configuration: Cmap) -> int:
+_ENCRYPTED_PACKETS_KEY: Final = "stats.knet.handle.tx_crypt_packets"
+
+
+async def minimum_mtu(configuration: Cmap, *, encrypted_by_default: bool = False) -> int:
     """Return the smallest MTU at which knet can send data.
 
-    The calculation matches `calc_min_mtu` in libknet/onwire.c, in knet versions 1.16 through 1.31.
+    The calculation matches `calc_min_mtu` in libknet/onwire.c, in knet versions 1.16 through 1.31. The
+    defaults are those of `totem_get_crypto` in exec/totemconfig.c, which doesn't store them in cmap.
+
+    Args:
+        configuration: A connection to cmap.
+        encrypted_by_default: Whether to assume `secauth: on` if that option is not set.
     """
-    crypto = await configuration.get_all(["totem.crypto_cipher", "totem.crypto_hash"])
+    crypto = await configuration.get_all(["totem.secauth", "totem.crypto_cipher", "totem.crypto_hash"])
+    secauth = crypto.get("totem.secauth")
+    if secauth == "on" or (secauth is None and encrypted_by_default):
+        crypto.setdefault("totem.crypto_cipher", "aes256")
+        crypto.setdefault("totem.crypto_hash", "sha256")
     mtu = _SAFE_MTU - _HASH_SIZES.get(str(crypto.get("totem.crypto_hash")), 0)
     if crypto.get("totem.crypto_cipher", "none") == "none":
         return mtu
@@ -77,44 +90,60 @@ async def read_links(services: Services, nodes: Sequence[ConfiguredNode]) -> tup
     Raises:
         CsError: If none of the links can be read.
     """
-    links = await services.cfg.call(lambda cfg: _query_links(cfg, nodes))
-    if not any(0 < link.status.mtu < _SAFE_MTU for link in links):
-        return links
-    minimum = await services.configuration.call(minimum_mtu)
-    return tuple(_check_mtu(link, minimum) for link in links)
+    statuses = await services.cfg.call(lambda cfg: _query_nodes(cfg, nodes))
+    minimum = 0
+    if any(_is_too_small(link, _SAFE_MTU) for node in statuses for link in node.link_status):
+        minimum = await _read_minimum_mtu(services)
+
+    links = []
+    for node in statuses:
+        for number, link in enumerate(node.link_status):
+            if link.enabled:
+                too_small = _is_too_small(link, minimum)
+                status = _normalize(link, carries_data=node.reachable and not too_small)
+                links.append(Link(node.nodeid, number, status, None, too_small=too_small))
+    return tuple(links)
 
 
-async def _query_links(cfg: Cfg, nodes: Sequence[ConfiguredNode]) -> tuple[Link, ...]:
+async def _query_nodes(cfg: Cfg, nodes: Sequence[ConfiguredNode]) -> list[NodeStatus]:
     if not nodes:
-        raise NotExist("cannot read the links: the node list is unknown")
+        raise NotExist("the node list is unknown")
     local_id = await cfg.local_get()
     remote_ids = [node.node_id for node in nodes if node.node_id != local_id]
-    links = []
+    statuses = []
     failure = None
     for status in await cfg.node_status_get_all(remote_ids):
         if isinstance(status, FailedOperation):
             # The node is no longer in the daemon's configuration.
             failure = status
-            continue
-        if isinstance(status, CsError):
+        elif isinstance(status, CsError):
             raise status
-        for number, link in enumerate(status.link_status):
-            if link.enabled:
-                links.append(Link(status.nodeid, number, _normalize(link, status.reachable), None))
-    if failure is not None and not links:
+        else:
+            statuses.append(status)
+    if failure is not None and not statuses:
         raise failure
-    return tuple(links)
+    return statuses
 
 
-def _check_mtu(link: Link, minimum: int) -> Link:
-    """Mark a link as disconnected if its MTU is known and below the minimum."""
-    if 0 < link.status.mtu < minimum:
-        return replace(link, status=link.status._replace(connected=False), too_small=True)
-    return link
+def _is_too_small(link: LinkStatus, minimum: int) -> bool:
+    """Return whether heartbeats get through, but the MTU is known and below the minimum.
+
+    Without heartbeats, the link is down for another reason, and its MTU is a default or an old measurement.
+    """
+    return link.connected and 0 < link.mtu < minimum
 
 
-def _normalize(link: LinkStatus, reachable: bool) -> LinkStatus:
-    """Normalize a link's addresses, and mark it as disconnected if the node is unreachable."""
+async def _read_minimum_mtu(services: Services) -> int:
+    # Whether corosync encrypts by default depends on its version and build options, and no key reveals that.
+    # knet's counter includes heartbeats, so it is not 0 once an encrypted link is connected.
+    encrypted_packets = await services.statistics.call(lambda cmap: cmap.get_or_none(_ENCRYPTED_PACKETS_KEY))
+    return await services.configuration.call(
+        lambda cmap: minimum_mtu(cmap, encrypted_by_default=bool(encrypted_packets))
+    )
+
+
+def _normalize(link: LinkStatus, *, carries_data: bool) -> LinkStatus:
+    """Normalize a link's addresses, and mark it as disconnected unless it can carry data."""
     # Strip IPv6 scope ids, because interface indexes can change at every boot.
     local = link.src_ipaddr.partition("%")[0]
     remote = link.dst_ipaddr.partition("%")[0]
@@ -122,7 +151,7 @@ def _normalize(link: LinkStatus, reachable: bool) -> LinkStatus:
         # With udp and udpu, corosync puts the remote address in the field for the local one.
         remote = local
         local = ""
-    return link._replace(connected=link.connected and reachable, src_ipaddr=local, dst_ipaddr=remote)
+    return link._replace(connected=link.connected and carries_data, src_ipaddr=local, dst_ipaddr=remote)
 
 
 def slowest(links: Iterable[Link]) -> float | None:
