@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 import trio
+from click.testing import CliRunner
 
 from harness.cluster import Cluster
 from harness.config import Config, Device, Node
@@ -31,6 +32,8 @@ from votequorum_ipc import (
     Votequorum,
 )
 from votequorum_ipc.cli import status as status_command
+from votequorum_ipc.cli.app import app
+from votequorum_ipc.node.overview import Overview
 from votequorum_ipc.testing import simulated_cluster
 
 from . import quorumtool
@@ -330,3 +333,29 @@ async def current_ring_id(votequorum: Votequorum) -> RingId:
     nodelist, _ = await votequorum.next_event(), await votequorum.next_event()
     assert isinstance(nodelist, NodelistNotification)
     return nodelist.ring_id
+
+
+def test_full_shared_memory_is_named(start_daemon: StartDaemon) -> None:
+    daemon = start_daemon(Config())
+    # This only affects the mount namespace of the daemon's host.
+    daemon.run(["mount", "-t", "tmpfs", "-o", "size=4k", "tmpfs", "/dev/shm"], check=True)
+    result = votequorum_ipc(daemon, "status")
+    assert result.returncode == 1
+    assert "/dev/shm has no space left" in result.stderr
+
+
+@pytest.mark.parametrize("options", [[], ["--timeout", "8"]])
+def test_announced_device_wait_applies(monkeypatch: pytest.MonkeyPatch, options: list[str]) -> None:
+    """Without --timeout, the wait must cover the time that corosync gives the device."""
+    pending = ClusterStatus(QuorumType.SET, None, 1, RingId(1, 5), False, (), None, being_decided=True)
+    waits = []
+
+    async def read_once(address: str | None, *, link_seconds: float, decided_within: float) -> Overview:
+        waits.append(decided_within)
+        return Overview(pending, device_seconds=36.6)
+
+    monkeypatch.setattr("votequorum_ipc.cli.status.read_once", read_once)
+    result = CliRunner().invoke(app, ["status", *options])
+    assert f"waiting up to {waits[1]:g} s" in result.output
+    if not options:
+        assert waits[1] == 36.6

@@ -109,20 +109,23 @@ def _read_status(
 ) -> tuple[ClusterStatus, Overview]:
     """Query corosync. If a quorum device hasn't voted yet, wait for its vote and query again."""
 
-    def query(seconds: float, decision_timeout: float) -> tuple[ClusterStatus, Overview]:
-        decision_timeout = min(decision_timeout, _DECISION_SHARE * seconds)
-        reading = read_once(address, link_seconds=_LINK_SHARE * seconds, decided_within=decision_timeout)
+    def query(seconds: float, decided_within: float, link_seconds: float) -> tuple[ClusterStatus, Overview]:
+        reading = read_once(address, link_seconds=link_seconds, decided_within=decided_within)
         overview = run_without_loop(reading, as_json=as_json, timeout=seconds)
         assert overview.reported is not None
         return overview.reported, overview
 
     deadline = time.monotonic() + (timeout or math.inf)
-    status, overview = query(timeout or DEFAULT_TIMEOUT, DECISION_SECONDS)
+    seconds = timeout or DEFAULT_TIMEOUT
+    status, overview = query(seconds, min(DECISION_SECONDS, _DECISION_SHARE * seconds), _LINK_SHARE * seconds)
     if overview.device_seconds:
-        remaining = min(deadline - time.monotonic(), overview.device_seconds + DEFAULT_TIMEOUT)
+        remaining = round(min(deadline - time.monotonic(), overview.device_seconds + DEFAULT_TIMEOUT), 1)
         if remaining > DECISION_SECONDS:
-            print_error(f"{why_undecided(status)}; waiting up to {remaining:.0f} s", "status")
-            return query(remaining, math.inf)
+            # Keep some time for reading the status after the wait.
+            reserve = min(DEFAULT_TIMEOUT, (1 - _DECISION_SHARE) * remaining)
+            wait = round(remaining - reserve, 1)
+            print_error(f"{why_undecided(status)}; waiting up to {wait:g} s", "status")
+            return query(remaining, wait, 2 * _LINK_SHARE * reserve)
     return status, overview
 
 
