@@ -40,6 +40,21 @@ tests:
             exp_annotations:
               summary: not all nodes of b's cluster can reach each other
               description: "The membership keeps changing, and programs that use cpg are blocked. Run votequorum-ipc links on each node to find the broken path."
+  - name: an unreadable node list, and a corosync that is down
+    interval: 15s
+    input_series:
+      - {series: 'ha_cluster_corosync_service_up{job="c", instance="a", service="cmap"}', values: '0x20'}
+      - {series: 'ha_cluster_scrape_success{job="c", instance="a", collector="corosync"}', values: '1x20'}
+      - {series: 'ha_cluster_corosync_service_up{job="c", instance="b", service="cmap"}', values: '0x20'}
+      - {series: 'ha_cluster_scrape_success{job="c", instance="b", collector="corosync"}', values: '0x20'}
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: QuorumMetricsIncomplete
+        exp_alerts:
+          - exp_labels: {severity: warning, job: c, instance: a, service: cmap}
+            exp_annotations:
+              summary: the exporter on a cannot read from corosync's cmap service
+              description: Alerts about missing nodes, the margin or links may not fire. Run votequorum-ipc status on that node for the reason.
   - name: an exporter that has gone
     interval: 15s
     input_series:

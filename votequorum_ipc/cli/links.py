@@ -7,8 +7,8 @@ from typing import Final
 
 import click
 
-from ..errors import NotSupported
-from ..node.explain import connectivity_remarks, why_undecided
+from ..errors import NotSupported, error_from_code
+from ..node.explain import connectivity_remarks, is_failure, unread, why_undecided
 from ..node.json_values import link_json
 from ..node.overview import Observer
 from ..types import ClusterStatus, Link
@@ -28,9 +28,8 @@ def command(context: click.Context, timeout: float, as_json: bool, address: str 
 
     Exit status: 0 if all links are connected, 2 if a link is down, 1 if the state is unknown.
     """
-    status, links = run_without_loop(_read_links(address, timeout), as_json=as_json)
+    status, links, remarks = run_without_loop(_read_links(address, timeout), as_json=as_json)
     all_connected = all(link.status.connected for link in links)
-    remarks = _remarks(status, links)
     if as_json:
         print_json_result(
             {
@@ -50,8 +49,8 @@ def command(context: click.Context, timeout: float, as_json: bool, address: str 
         context.exit(LINK_DOWN)
 
 
-async def _read_links(address: str | None, timeout: float) -> tuple[ClusterStatus, Sequence[Link]]:
-    """Query corosync once, and return the cluster status and this node's links.
+async def _read_links(address: str | None, timeout: float) -> tuple[ClusterStatus, Sequence[Link], list[str]]:
+    """Query corosync once, and return the cluster status, this node's links, and remarks about them.
 
     Raises:
         CsError: If the state of the links is unknown.
@@ -61,10 +60,15 @@ async def _read_links(address: str | None, timeout: float) -> tuple[ClusterStatu
     status = overview.reported
     links = overview.links
     if status is None or links is None:
-        raise overview.errors.get("quorum") or overview.errors["cfg"]
+        if "quorum" in overview.errors:
+            raise overview.errors["quorum"]
+        error = overview.errors["cfg"]
+        if is_failure(error):
+            raise error_from_code(error.code, "; ".join(unread(overview.errors)))
+        raise error
     if not links and len(status.configured) > 1:
         raise NotSupported("corosync reports no links")
-    return status, links
+    return status, links, [*_remarks(status, links), *unread(overview.errors)]
 
 
 def _remarks(status: ClusterStatus, links: Sequence[Link]) -> list[str]:

@@ -37,6 +37,13 @@ groups:
         annotations:
           summary: "quorum metrics from {{ $labels.instance }} are stale"
           description: "The exporter that wrote the textfile was killed, or the clocks are out of sync."
+      - alert: QuorumMetricsIncomplete
+        expr: ha_cluster_corosync_service_up == 0 and on (job, instance) ha_cluster_scrape_success{collector="corosync"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "the exporter on {{ $labels.instance }} cannot read from corosync's {{ $labels.service }} service"
+          description: "Alerts about missing nodes, the margin or links may not fire. Run votequorum-ipc status on that node for the reason."
       - alert: QuorumMarginZero
         # Excludes one-node clusters, and clusters where a standby quorum device can take over the vote.
         expr: (ha_cluster_corosync_margin_nodes == 0 and on (job, instance) count by (job, instance) (ha_cluster_corosync_node_member) > 1) unless on (job) (ha_cluster_corosync_device_alive == 1 and on (job, instance) ha_cluster_corosync_device_voting == 0 and on (job) ha_cluster_corosync_device_voting == 1)

@@ -61,7 +61,11 @@ METRICS: Final = (
         "corosync_asked_timestamp_seconds",
         "Time of the last query. Use this to detect a stale textfile if the exporter is killed",
     ),
-    Metric("corosync_service_up", "Whether a corosync service responded", _SERVICE),
+    Metric(
+        "corosync_service_up",
+        "Whether a corosync service responded: quorum, cmap (the node list), cfg (the links) or stats",
+        _SERVICE,
+    ),
     Metric("corosync_scrape_errors_total", "Failed queries per service", _SERVICE),
     Metric("corosync_quorate", "Whether this node's partition has quorum"),
     Metric(
@@ -160,6 +164,10 @@ def samples(overview: Overview, errors: Mapping[str, int]) -> Iterator[Sample]:
         yield from _quorum_samples(overview.status)
     if overview.reported is not None:
         yield from _status_samples(overview.reported)
+        for warning, message in configuration_warnings(overview.reported).items():
+            # Without the node list, the absence of a warning means nothing.
+            if message or "cmap" not in overview.errors:
+                yield "corosync_configuration_warning", (warning,), bool(message)
         if overview.links is not None:
             yield from _ring_samples(overview.reported, overview.links)
     names = overview.reported.names if overview.reported else {}
@@ -199,8 +207,6 @@ def _status_samples(status: ClusterStatus) -> Iterator[Sample]:
     for node in status.configured:
         labels = (str(node.node_id), node.name or node.address, _bool_label(node.node_id == status.node_id))
         yield "corosync_node_member", labels, node.node_id in members
-    for warning, message in configuration_warnings(status).items():
-        yield "corosync_configuration_warning", (warning,), bool(message)
     info = status.info
     if info is None:
         return

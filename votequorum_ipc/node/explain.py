@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final
 
+from ..errors import CsError, InvalidParam, NotSupported
 from ..types import CONFIGURED_FLAGS as CONFIGURED_FLAGS  # formerly defined here
 from ..types import FEATURES, ClusterStatus, ConfiguredNode, InfoFlags, Link, NodeInfo, QuorumType, QuorumView
 
@@ -145,6 +146,25 @@ def device_state(flags: InfoFlags) -> str:
     if InfoFlags.QDEVICE_ALIVE in flags:
         return "votes no"
     return "does not answer"
+
+
+# --- Missing data ---
+
+_SOURCE_CONTENTS: Final = {"cmap": "the node list", "cfg": "the links", "stats": "the statistics"}
+
+
+def is_failure(error: CsError | None) -> bool:
+    """Return whether a read has failed, as opposed to being impossible with this daemon or address."""
+    return error is not None and not isinstance(error, NotSupported | InvalidParam)
+
+
+def unread(errors: Mapping[str, CsError]) -> list[str]:
+    """Return a message for each failure in `Overview.errors`, except for that of the quorum query."""
+    messages = []
+    for source, contents in _SOURCE_CONTENTS.items():
+        if is_failure(errors.get(source)):
+            messages.append(f"cannot read {contents}: {errors[source]}")
+    return messages
 
 
 # --- Flags in corosync-quorumtool's notation ---

@@ -23,7 +23,7 @@ from ..types import (
     RingId,
     TotemStatistics,
 )
-from .explain import connectivity_remarks, why_not_quorate
+from .explain import connectivity_remarks, unread, why_not_quorate
 
 if TYPE_CHECKING:
     from .overview import Overview
@@ -88,7 +88,7 @@ def overview_json(overview: Overview) -> dict[str, Any]:
     result = {
         **status_json(status),
         "links": None,
-        "remarks": connectivity_remarks(status, overview.links or ()),
+        "remarks": [*connectivity_remarks(status, overview.links or ()), *unread(overview.errors)],
         "totem": None,
         "scheduling_misses": None,
     }

@@ -9,22 +9,26 @@ from __future__ import annotations
 import os
 from collections.abc import Awaitable, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final, TypeVar
 
 from .._runtime.backend import current_time, move_on_after
-from ..errors import BeingDecided, CsError, Timeout
+from ..cmap import Cmap
+from ..errors import BeingDecided, CsError, Timeout, TryAgain
 from ..ipc import sibling
-from ..types import ClusterStatus, ConfiguredNode, Link, QuorumView
+from ..types import ClusterStatus, ConfiguredNode, Link, QuorumView, Value
 from .follow import open_follower
 from .links import Statistics, read_links, read_statistics
+from .nodelist import PREFIX, listed_nodes
 from .services import Services
 from .watch import QuorumWatcher
 
 T = TypeVar("T")
 
-SOURCES: Final = ("quorum", "cfg", "stats")
-"""The data sources that can fail independently. "quorum" includes votequorum and the node list."""
+SOURCES: Final = ("quorum", "cmap", "cfg", "stats")
+"""The data sources that can fail independently. "quorum" includes votequorum."""
+
+_PROVIDER_KEY: Final = "quorum.provider"
 
 ANSWER_SECONDS: Final = 5.0
 """The default timeout for reading an `Overview`, in seconds."""
@@ -127,51 +131,96 @@ class Observer(AbstractAsyncContextManager["Observer"]):
         started_at = current_time()
         if view is None:
             view = await self.watcher.current()
-        durations = {"quorum": current_time() - started_at}
-        errors = {}
+        quorum_seconds = current_time() - started_at
+
+        reading = _Reading(self.watcher.services, _LINK_SHARE * self._timeout)
+        reading.durations["quorum"] = quorum_seconds
         if view.error is not None:
-            errors["quorum"] = view.error
-        if view.configured:
-            self._configured = view.configured
-        links, statistics = await _read_links_and_statistics(
-            self.watcher.services, self._configured, _LINK_SHARE * self._timeout, errors, durations
-        )
-        return Overview(view.reported, links, statistics, errors, durations, view)
+            reading.errors["quorum"] = view.error
+        status = view.reported
+        if status is not None:
+            status = await reading.with_node_list(status)
+            if status.configured:
+                self._configured = status.configured
+        elif view.error is not None:
+            reading.errors["cmap"] = view.error  # The node list is part of the quorum query.
+        links, statistics = await reading.links_and_statistics(self._configured)
+        return Overview(status, links, statistics, reading.errors, reading.durations, view)
 
 
-async def _read_links_and_statistics(
-    services: Services,
-    nodes: Sequence[ConfiguredNode],
-    timeout: float,
-    errors: dict[str, CsError],
-    durations: dict[str, float],
-) -> tuple[tuple[Link, ...] | None, Statistics | None]:
-    """Return the links to `nodes` and the daemon's statistics.
+class _Reading:
+    """Reads the sources other than quorum, and records the error and the duration of each.
 
-    Each of the two queries gets half of `timeout`. If a query fails, its result is None. Errors and durations
-    are added to the given dictionaries.
+    Args:
+        services: The node's connections.
+        timeout: The time for all sources together, in seconds. Each source gets an equal share.
     """
 
-    async def attempt(source: str, query: Awaitable[T]) -> T | None:
+    def __init__(self, services: Services, timeout: float) -> None:
+        self.errors: dict[str, CsError] = {}
+        self.durations: dict[str, float] = {}
+        self._services = services
+        self._source_timeout = timeout / 2
+
+    async def with_node_list(self, status: ClusterStatus) -> ClusterStatus:
+        """Return `status`, after reading the node list if the status has none.
+
+        The quorum query ignores a failure of cmap, so an empty list can mean either that corosync.conf has
+        none or that it could not be read.
+        """
+        if status.configured:
+            return status
+        self._source_timeout *= 2 / 3  # There are now three sources to read instead of two.
+        keys = await self._attempt("cmap", self._services.configuration.call(_read_node_list))
+        if keys is None:
+            return status
+        return _with_node_list(status, keys)
+
+    async def links_and_statistics(
+        self, nodes: Sequence[ConfiguredNode]
+    ) -> tuple[tuple[Link, ...] | None, Statistics | None]:
+        """Return the links to `nodes` and the daemon's statistics. Either is None if it can't be read."""
+        links = await self._attempt("cfg", read_links(self._services, nodes))
+        query = self._services.statistics.call(lambda cmap: read_statistics(cmap, links or ()))
+        result = await self._attempt("stats", query)
+        if result is None:
+            return links, None
+        statistics, links_with_statistics = result
+        if links is None:
+            return None, statistics
+        return links_with_statistics, statistics
+
+    async def _attempt(self, source: str, query: Awaitable[T]) -> T | None:
         started_at = current_time()
         try:
-            with move_on_after(timeout / 2):
+            with move_on_after(self._source_timeout):
                 return await query
-            errors[source] = Timeout(f"{source} did not respond within {timeout / 2:.1f} s")
+            self.errors[source] = Timeout(f"{source} did not respond within {self._source_timeout:.3g} s")
         except CsError as error:
-            errors[source] = error
+            self.errors[source] = error
         finally:
-            durations[source] = current_time() - started_at
+            self.durations[source] = current_time() - started_at
         return None
 
-    links = await attempt("cfg", read_links(services, nodes))
-    result = await attempt("stats", services.statistics.call(lambda cmap: read_statistics(cmap, links or ())))
-    if result is None:
-        return links, None
-    statistics, links_with_statistics = result
-    if links is None:
-        return None, statistics
-    return links_with_statistics, statistics
+
+async def _read_node_list(cmap: Cmap) -> dict[str, Value]:
+    return await cmap.get_all([*await cmap.keys(PREFIX), _PROVIDER_KEY])
+
+
+def _with_node_list(status: ClusterStatus, keys: Mapping[str, Value]) -> ClusterStatus:
+    """Add the node list and the provider to a status that was read without cmap."""
+    nodes = listed_nodes(keys)
+    members = []
+    for member in status.members:
+        name, address = nodes.get(member.node_id, ("", ""))
+        members.append(replace(member, name=name, address=address))
+    provider = keys.get(_PROVIDER_KEY)
+    return replace(
+        status,
+        provider=provider if isinstance(provider, str) else None,
+        members=tuple(members),
+        configured=tuple(ConfiguredNode(node_id, *nodes[node_id]) for node_id in sorted(nodes)),
+    )
 
 
 async def read_once(
@@ -195,23 +244,23 @@ async def read_once(
     Raises:
         CsError: See `cluster_status` for the possible errors.
     """
-    errors: dict[str, CsError] = {}
     async with open_follower(address, server_uids) as follower:
         for _ in range(_MAX_ATTEMPTS):
             status = await follower.read(decided_within)
-            links, statistics = await _read_links_and_statistics(
-                follower.services, status.configured, link_seconds, errors, {}
-            )
+            reading = _Reading(follower.services, link_seconds)
+            status = await reading.with_node_list(status)
+            links, statistics = await reading.links_and_statistics(status.configured)
             if not follower.drain():
                 break
         else:
             status = await follower.read(DECISION_SECONDS)
             links = None
             statistics = None
+            reading.errors["cfg"] = reading.errors["stats"] = TryAgain("the cluster keeps changing")
         device_seconds = 0.0
         if status.waits_for_device:
             device_seconds = follower.failover.lost + follower.failover.decision
-        return Overview(status, links, statistics, errors, device_seconds=device_seconds)
+        return Overview(status, links, statistics, reading.errors, device_seconds=device_seconds)
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,17 +6,21 @@ configured values, and warn if the current values differ from them.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Final
 
 from ..._util.printing import pluralize
 from ...cluster import ClusterConfig, effective_rules
 from ...cluster.corosync_conf import CorosyncConf, running_conf
 from ...cmap import Cmap
+from ...errors import CsError, error_from_code
 from ...ipc import sibling
-from ...node.follow import cluster_status
+from ...node.explain import unread
 from ...node.json_values import known_quorate
-from ...types import ClusterStatus
+from ...node.overview import read_once
+from ...types import ClusterStatus, Value
 
 _KEY_PREFIXES: Final = ("totem.", "quorum.", "nodelist.node.")
 
@@ -27,12 +31,23 @@ async def query_running_cluster(address: str | None) -> tuple[CorosyncConf, Clus
     Raises:
         CsError: If corosync cannot be queried.
     """
-    async with Cmap.initialize(address=sibling(address, "cmap")) as cmap:
-        names: list[str] = []
-        for prefix in _KEY_PREFIXES:
-            names.extend(await cmap.keys(prefix))
-        values = await cmap.get_all(names)
-    return running_conf(dict(values)), await cluster_status(address)
+    conf = running_conf(await _read_configuration(address))
+    overview = await read_once(address, decided_within=math.inf)
+    assert overview.reported is not None
+    # The report doesn't show links. It needs the statistics to notice a lost token.
+    errors = {source: error for source, error in overview.errors.items() if source != "cfg"}
+    return replace(conf, warnings=(*conf.warnings, *unread(errors))), overview.reported
+
+
+async def _read_configuration(address: str | None) -> dict[str, Value]:
+    try:
+        async with Cmap.initialize(address=sibling(address, "cmap")) as cmap:
+            names: list[str] = []
+            for prefix in _KEY_PREFIXES:
+                names.extend(await cmap.keys(prefix))
+            return await cmap.get_all(names)
+    except CsError as error:
+        raise error_from_code(error.code, f"cannot read the configuration: {error}") from error
 
 
 def runtime_changes(config: ClusterConfig, status: ClusterStatus) -> Iterator[str]:

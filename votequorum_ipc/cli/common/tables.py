@@ -21,6 +21,7 @@ from ...node.explain import (
     flag_words,
     missing_label,
     name_of,
+    unread,
     why_not_quorate,
 )
 from ...node.json_values import known_quorate
@@ -47,7 +48,10 @@ def status_text(overview: Overview, groups: GroupMembers | None = None) -> str:
     """
     status = overview.reported
     assert status is not None
-    sections = {"Quorum information": _label_table(_quorum_rows(status))}
+    quorum_rows = list(_quorum_rows(status))
+    for message in unread(overview.errors):
+        quorum_rows.append(("Incomplete:", Text(printable(message), "yellow")))
+    sections = {"Quorum information": _label_table(quorum_rows)}
     if status.info is not None:
         sections["Votequorum information"] = _label_table(_votequorum_rows(status.info))
     sections["Membership information"] = _member_table(status)

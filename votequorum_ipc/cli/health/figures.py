@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Final, NamedTuple
 
 from ..._util.printing import pluralize
-from ...node.explain import configuration_warnings, connectivity_remarks, missing_label, name_of
+from ...node.explain import configuration_warnings, connectivity_remarks, is_failure, missing_label, name_of
 from ...node.links import slowest
 from ...node.overview import Overview
 from ...types import ClusterStatus, InfoFlags
@@ -49,26 +49,48 @@ def figures_of(overview: Overview, status: ClusterStatus, off: Collection[str] =
     # If the user passes an unset shell variable, we get "". Drop it, or it would match every unnamed node.
     off = set(off) - {""}
     off_ids = {node.node_id for node in status.missing if node.name in off or str(node.node_id) in off}
-    missing = [node.node_id for node in status.missing if node.node_id not in off_ids]
+    list_was_read = "cmap" not in overview.errors
 
     votes = status.info.total_votes if status.info else None
     yield Figure("votes", votes, f"{votes} votes are present")
-    yield from _margin(status)
-    yield Figure("missing", len(missing), f"missing: {missing_label(missing, status)}")
+    yield from _margin(status, list_was_read)
+    yield _missing(status, off_ids, list_was_read)
     yield from _device_votes(status)
     yield from _link_figures(overview, status, off_ids)
     yield _token_losses(overview)
-    yield _configuration(status, off)
+    if list_was_read:
+        yield _configuration(status, off)
+    else:
+        yield Figure("configuration", None, "")
 
 
-def _margin(status: ClusterStatus) -> Iterator[Figure]:
+def _lacks_votes(status: ClusterStatus) -> bool:
+    """Return whether votequorum expects more votes than the members and the quorum device have."""
+    if status.info is None:
+        return False
+    member_votes = sum(member.info.node_votes for member in status.members if member.info is not None)
+    return member_votes + status.info.qdevice_votes < status.info.node_expected_votes
+
+
+def _missing(status: ClusterStatus, off_ids: Collection[int], list_was_read: bool) -> Figure:
+    # With the udp transport, corosync.conf needs no node list. Only the votes then reveal a missing node.
+    if not list_was_read or (not status.configured and _lacks_votes(status)):
+        return Figure("missing", None, "")
+    missing = [node.node_id for node in status.missing if node.node_id not in off_ids]
+    return Figure("missing", len(missing), f"missing: {missing_label(missing, status)}")
+
+
+def _margin(status: ClusterStatus, list_was_read: bool) -> Iterator[Figure]:
     """Yield the "margin" metric, which is the number of additional failures the partition can tolerate.
 
     We skip this metric if the quorum device votes for only some of the members (`Margin.standby`). We also
     skip it for a one-node cluster, unless the node depends on the device for quorum.
     """
     margin = status.margin
-    is_multi_node = len(status.configured) > 1
+    is_multi_node = len(status.nodes) > 1 or (not status.configured and _lacks_votes(status))
+    if not is_multi_node and not list_was_read:
+        yield Figure("margin", None, "")  # There may be other nodes that votequorum no longer expects.
+        return
     if margin is None:
         if is_multi_node:
             yield Figure("margin", None, "")
@@ -101,8 +123,8 @@ def _device_votes(status: ClusterStatus) -> Iterator[Figure]:
 
 def _link_figures(overview: Overview, status: ClusterStatus, off_ids: Collection[int]) -> Iterator[Figure]:
     links = overview.links or ()
-    is_multi_node = len(status.configured) > 1
-    if is_multi_node:
+    may_have_links = len(status.configured) > 1 or "cmap" in overview.errors
+    if may_have_links:
         names = status.names
         down = []
         for link in links:
@@ -110,11 +132,12 @@ def _link_figures(overview: Overview, status: ClusterStatus, off_ids: Collection
                 down.append(f"link {link.number} to {name_of(link.node_id, names)}")
         count = None if overview.links is None else len(down)
         yield Figure("links_down", count, f"not connected: {', '.join(down)}")
-    # If the links are unknown, links_down already reports that.
     if links:
         remarks = connectivity_remarks(status, links)
         yield Figure("connectivity", len(remarks), "; ".join(remarks))
-    if is_multi_node:
+    elif may_have_links and is_failure(overview.errors.get("cfg")):
+        yield Figure("connectivity", None, "")
+    if may_have_links:
         latency = slowest(links)
         yield Figure("latency", latency, f"the highest link latency is {latency or 0:.1f} ms")
 

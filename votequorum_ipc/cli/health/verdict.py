@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from ...errors import Access, CsError, InvalidParam, Security, TryAgain
-from ...node.explain import connectivity_remarks, why_not_quorate
+from ...node.explain import connectivity_remarks, is_failure, unread, why_not_quorate
 from ...node.json_values import error_json
 from ...node.overview import Overview
 from ...types import ClusterStatus
@@ -116,6 +116,15 @@ def judged(
             sentences.append(f"{figure.name} is unknown")
         elif state is not HealthState.OK and (status.quorate or not _is_covered(figure, headline)):
             sentences.append(figure.problem)
+
+    # Without the statistics, a lost token would go unnoticed.
+    if worst is HealthState.OK and is_failure(overview.errors.get("stats")):
+        worst = HealthState.UNKNOWN
+    # A warning must not hide an unread value that might be critical.
+    may_be_critical = any(value is None and critical.get(name) for name, value in values.items())
+    if worst is HealthState.WARNING and overview.errors and may_be_critical:
+        worst = HealthState.UNKNOWN
+    sentences += unread(overview.errors)
     return Health(worst, sentences, values, warning, critical)
 
 
@@ -141,7 +150,7 @@ def _summary(status: ClusterStatus) -> str:
     else:
         summary = "quorate, but the vote count is unknown"
     margin = status.margin
-    if margin is None or len(status.configured) <= 1:
+    if margin is None or len(status.nodes) <= 1:
         return summary
     # If the margin is zero, we report it separately as a problem, so don't repeat it in the summary.
     if not margin.nodes or (margin.device is False and not margin.standby):
