@@ -16,7 +16,7 @@
 # make bench         measure the figures of docs/performance.md and update its tables
 # make pages         check the documentation with Sphinx, without writing the site
 # make man           build only the man pages; a wheel built afterwards includes them
-# make pictures      redraw the pictures in docs/live.md and docs/monitoring.md
+# make pictures      redraw the pictures in docs/monitoring.md
 #
 # Longer test runs:
 #

@@ -134,7 +134,7 @@ def test_commands_are_extracted_from_pages() -> None:
     found = {page.stem: list(commands(page)) for page in PAGES}
     assert ["pipx", "install", "--global", ".[exporter]"] in found["installing"]
     assert ["votequorum-ipc", "status"] in found["cli"]
-    assert ["votequorum-ipc", "monitor", "--live"] in found["live"]
+    assert ["votequorum-ipc", "monitor", "--live"] in found["monitoring"]
 
 
 def test_typos_in_documented_commands_are_found() -> None:

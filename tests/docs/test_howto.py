@@ -198,7 +198,7 @@ def test_alert_example_sends_mail(served: Served, tmp_path: Path) -> None:
     os.mkfifo(sent)
     (tmp_path / "mail").write_text(f'#!/bin/sh\necho "$2" > {sent}\n')
     (tmp_path / "mail").chmod(0o755)
-    command = f"exec {block('alert', 'console').removeprefix('$ ')}"
+    command = f"exec {block('../monitoring', 'console').removeprefix('$ ')}"
     environment = {**ENVIRONMENT, "PATH": f"{tmp_path}:{ENVIRONMENT['PATH']}"}
     with subprocess.Popen(served.host.command(["sh", "-c", command]), env=environment) as monitor:
         subjects = [sent.read_text()]

@@ -5,7 +5,7 @@ import re
 
 from harness.host import ROOT
 
-QUOTED = re.findall(r'^\| `\w+`: "([^"]+)"', (ROOT / "docs/troubleshooting.md").read_text(), re.MULTILINE)
+QUOTED = re.findall(r'^`\w+`: "([^"]+)"', (ROOT / "docs/troubleshooting.md").read_text(), re.MULTILINE)
 SOURCES = [
     path
     for package in ("ipc", "node", "_runtime")
