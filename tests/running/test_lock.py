@@ -27,7 +27,7 @@ from votequorum_ipc.running.lock import LockPermit
 from votequorum_ipc.running.permit import Permission
 from votequorum_ipc.running.rules import Message, MessageKind, Terms
 from votequorum_ipc.running.settings import unsafe_reason
-from votequorum_ipc.testing import simulated_cluster
+from votequorum_ipc.testing import DeviceConfig, simulated_cluster
 from votequorum_ipc.types import InfoFlags, NodeInfo, NodeState, RingId
 
 
@@ -304,8 +304,11 @@ def test_lock_message_with_invalid_field_is_rejected(changed: dict[str, object])
     assert decode(json.dumps(json.loads(valid) | changed).encode()) is None
 
 
-def _info(flags: InfoFlags = NONE, expected: int = 3, device: int = 0) -> NodeInfo:
-    return NodeInfo(1, NodeState.MEMBER, 1, expected, expected, 1, expected // 2 + 1, flags, device, "")
+QUORATE_BY_DEVICE = InfoFlags.QUORATE | InfoFlags.QDEVICE_CAST_VOTE
+
+
+def _info(flags: InfoFlags = NONE, expected: int = 3, device: int = 0, total: int = 1) -> NodeInfo:
+    return NodeInfo(1, NodeState.MEMBER, 1, expected, expected, total, expected // 2 + 1, flags, device, "")
 
 
 NODELIST = {f"nodelist.node.{at}.nodeid": at + 1 for at in range(3)}
@@ -331,7 +334,7 @@ def test_lock_accepts_config_that_cannot_split_brain() -> None:
         (_info(InfoFlags.AUTO_TIE_BREAKER), "be quorate simultaneously; use a quorum device"),
         (_info(InfoFlags.ALLOW_DOWNSCALE), "allow_downscale allows two partitions"),
         (_info(expected=1), "1 of 3 votes; once all nodes are up, run 'votequorum-ipc setexpected 3'"),
-        (_info(device=2), "quorum requires only 2 of 5 votes"),
+        (_info(QUORATE_BY_DEVICE, device=1, total=2), "only 2 of 4 votes until corosync has seen all nodes"),
     ],
 )
 def test_unsafe_configuration_is_explained(info: NodeInfo | None, advice: str) -> None:
@@ -362,3 +365,46 @@ async def test_other_node_gets_lock_if_holder_is_isolated(virtual_time) -> None:
         await eventually_async(lambda: len(holders) == 2)
         assert holders[1] != first
         nursery.cancel_scope.cancel()
+
+
+async def _until_reason(permit: LockPermit, text: str) -> Permission:
+    with trio.fail_after(600):
+        while text not in (permission := await permit.next_permission()).reason:
+            pass
+    return permission
+
+
+async def test_lock_waits_after_cold_start_in_minority(virtual_time) -> None:
+    """Node 3 and the device are quorate with 2 of 4 votes, and so are nodes 1 and 2."""
+    async with simulated_cluster(nodes=3, device=DeviceConfig(votes=1)) as cluster:
+        cluster.kill(1, 2, 3)
+        cluster.up(1, 2, 3, groups=[{1, 2}, {3}])
+        cluster.qdevice(3)
+        async with (
+            aclosing(LockPermit("cold", stop_within=1, address=cluster.address(1))) as first,
+            aclosing(LockPermit("cold", stop_within=1, address=cluster.address(3))) as third,
+        ):
+            await _until_reason(first, "this node holds the lock")
+            with trio.move_on_after(120):
+                while (permission := await third.next_permission()).deadline is None:
+                    pass
+            assert "until corosync has seen all nodes" in permission.reason
+            cluster.heal()
+            await _until_reason(third, "this node holds the lock")
+
+
+async def test_lock_follows_setexpected(virtual_time) -> None:
+    """The partition stays quorate throughout, so only votequorum reports the changes."""
+    async with (
+        simulated_cluster(nodes=5, device=DeviceConfig(votes=2)) as cluster,
+        aclosing(LockPermit("lowered", stop_within=1, address=cluster.address(1))) as permit,
+        await cluster.connect(1) as votequorum,
+    ):
+        cluster.qdevice(1)
+        cluster.kill(4, 5)
+        await _until_reason(permit, "this node holds the lock")
+        await votequorum.setexpected(5)
+        assert (await _until_reason(permit, "only 3 of 7 votes")).deadline is None
+        await permit.release(final=False)
+        await votequorum.setexpected(7)
+        await _until_reason(permit, "this node holds the lock")

@@ -8,23 +8,36 @@ if the ring changes while a vote is in transit, corosync rejects it. See votequo
 from __future__ import annotations
 
 import contextlib
+import logging
 from collections.abc import Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Self
 
 from .._runtime.backend import current, current_time, move_on_after, shielded, sleep
 from .._runtime.backend_protocol import INFINITY
+from .._util.pickling import restore_with_defaults
+from .._util.printing import printable
 from ..errors import Access, CsError, Exist, InvalidParam, Library, MessageError, NotExist, Timeout
 from ..ipc import Address
 from ..ipc.handshake import nothing_listens
 from ..retry import Backoff, retry
-from ..types import DispatchFlags, InfoFlags, NodeInfo, NodelistNotification, RingId
+from ..types import (
+    DispatchFlags,
+    ExpectedVotesNotification,
+    InfoFlags,
+    NodeInfo,
+    NodelistNotification,
+    RingId,
+)
 from ..votequorum import Votequorum
 from .schedule import MAX_VOTE_AGE, Round, Schedule, Timeouts
 from .settings import MODEL_NOT_SET, Settings
 from .upstream import find_corosync_qdevice
+from .votes import ConfiguredVotes
 from .withdrawal import withdraw
+
+_log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,11 +67,17 @@ class View:
     total_votes: int
     deadline: float
     vote_life: float = Timeouts().vote_life
+    # For `Lease`: the result of `Settings.minority_reason`.
+    _minority_reason: str = field(default="", repr=False, compare=False, kw_only=True)
 
     @property
     def time_left(self) -> float:
         """Seconds until `deadline`. Negative once it has passed."""
         return self.deadline - current_time()
+
+
+# Before Python 3.11.4, `dataclass(slots=True)` replaces a `__setstate__` that the class defines.
+View.__setstate__ = restore_with_defaults  # type: ignore[attr-defined]
 
 
 class QuorumDevice:
@@ -69,6 +88,9 @@ class QuorumDevice:
     to complete. `left_behind` lists any state that could not be removed.
 
     If the daemon exits, every method raises `Library`. To register again, re-enter the context manager.
+
+    The device logs a warning if the configured votes let two partitions be quorate even though it votes for
+    only one of them.
 
     Args:
         name: The device's name, 1 to 254 bytes. It must be the same on all nodes, because corosync supports
@@ -107,6 +129,9 @@ class QuorumDevice:
         self._master_wins = master_wins
         self._leave_registered = leave_registered
         self._left_behind: tuple[str, ...] = ()
+        self._refuses_minorities = False
+        """Whether the vote is known to come from a `Lease`. `run_qdevice` sets this."""
+        self._checked_votes: ConfiguredVotes | None = None
         self._registering = False
         """Whether a `qdevice_register` request may be pending in corosync."""
         self._info_at_rejection: NodeInfo | None = None
@@ -177,6 +202,7 @@ class QuorumDevice:
             total_votes=info.total_votes,
             deadline=self._round.deadline,
             vote_life=self._schedule.timeouts.vote_life,
+            _minority_reason=self._settings.minority_reason(self._schedule.members, info),
         )
 
     async def changed(self) -> None:
@@ -223,6 +249,7 @@ class QuorumDevice:
         # If cmap did not respond during registration, this is our first chance to notice that
         # quorum.device.model isn't set.
         await self._check_has_votes(voting_round.deadline)
+        self._warn_if_unsafe()
 
     async def rename(self, name: str) -> None:
         """Rename the device on all nodes (votequorum_qdevice_update(3)).
@@ -269,7 +296,9 @@ class QuorumDevice:
         self._schedule = Schedule()
         deadline = current_time() + self._schedule.timeouts.timeout
 
-        connect = partial(self._connect, nodelist_notify=self._on_nodelist)
+        connect = partial(
+            self._connect, nodelist_notify=self._on_nodelist, expectedvotes_notify=self._on_expected_votes
+        )
         try:
             votequorum = await retry(connect, deadline=deadline)
         except Library as error:
@@ -286,6 +315,7 @@ class QuorumDevice:
         stack.push_async_callback(shielded, INFINITY, self._withdraw)
         await self._register(deadline)
         self._left_behind = ()
+        self._warn_if_unsafe()
         if self._master_wins:
             await self.set_master_wins(True)
 
@@ -300,6 +330,19 @@ class QuorumDevice:
 
     def _on_nodelist(self, event: NodelistNotification) -> None:
         self._schedule.on_ring(event.ring_id, event.members, current_time())
+
+    def _on_expected_votes(self, event: ExpectedVotesNotification) -> None:
+        self._settings.announced_expected_votes = event.expected_votes
+
+    def _warn_if_unsafe(self) -> None:
+        """Log a warning if the configured votes are unsafe, unless we have already checked them."""
+        votes = self._settings.votes
+        if votes is None or votes == self._checked_votes:
+            return
+        self._checked_votes = votes
+        warning = votes.split_brain_warning(refuses_minorities=self._refuses_minorities)
+        if warning:
+            _log.warning("quorum device %s: %s", printable(self._name), warning)
 
     async def _check_no_corosync_qdevice(self) -> None:
         """Raise `Exist` if corosync-qdevice is serving this node. votequorum would let us share its name."""

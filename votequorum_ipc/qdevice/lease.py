@@ -96,8 +96,13 @@ class Lease:
 
     The device only votes in the lease holder's partition. If the holder stops renewing the lease, another
     node takes over after a timeout (the `silence` argument). The device starts voting in that node's
-    partition once the old votes have expired, which takes `View.vote_life` seconds (42 seconds with
-    corosync's default timeouts).
+    partition once the old votes have expired, which takes `View.vote_life` seconds. A takeover therefore
+    takes `silence + vote_life` seconds, or 10 + 42 with the defaults, plus a few polling intervals.
+
+    A partition that would have at most half of all configured votes with the device gets neither the lease
+    nor the vote, unless the device has `master_wins` or an operator has lowered the expected votes. Some
+    vote counts let two partitions be quorate with any device. The device then logs a warning when it starts.
+    See "How many votes" in docs/quorum-devices.md.
 
     There is one caveat. While a membership change is in progress, `getinfo` still reports the previous vote
     and quorum, so two partitions can appear quorate. A flapping link can prolong the change indefinitely.
@@ -130,6 +135,10 @@ class Lease:
         self.reason = ""
         started = current_time()
         record = await self._read()
+        if view._minority_reason:
+            # Don't renew the lease either, so that a partition that can use it may take it over.
+            self.reason = view._minority_reason
+            return False
         next_record = self._next_record(record, view.node_id, started)
         if next_record is not None:
             started = current_time()

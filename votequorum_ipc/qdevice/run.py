@@ -30,6 +30,7 @@ from ..ipc import Address
 from ..ipc.handshake import nothing_listens
 from ..node.services import REFUSALS, ReconnectBackoff
 from .device import QuorumDevice, View
+from .lease import Lease
 from .record import Ballot, recording
 from .schedule import MAX_VOTE_AGE
 
@@ -112,6 +113,7 @@ async def run_qdevice(
         leave_registered=leave_registered,
         server_uids=server_uids,
     )
+    device._refuses_minorities = isinstance(vote, Lease)
     with recording(name, address) as record:
         listeners = [listener for listener in (record, report) if listener is not None]
         await _VotingLoop(device, vote, interval, listeners).run(task_status, wait_for_corosync)

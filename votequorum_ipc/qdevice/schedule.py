@@ -43,7 +43,8 @@ class Timeouts:
         """How many seconds a vote can stay in effect after the condition behind it stops being true.
 
         This allows one second each for checking the condition and for casting the vote. corosync then keeps
-        the vote for `timeout`, plus `sync_timeout` if the membership changes at the last moment.
+        the vote for `timeout`, plus `sync_timeout` if the membership changes at the last moment. The
+        result is `2 + timeout + sync_timeout`, which is 42 seconds by default.
 
         If the membership keeps changing, `getinfo` can report the vote for longer than this, because each
         change restarts `sync_timeout`. However, `watch_quorum` reports `UNKNOWN` during that time, and

@@ -16,22 +16,33 @@ from typing import Final, TypeVar
 
 from .._runtime.backend import move_on_after
 from ..cmap import Cmap
-from ..errors import CsError
+from ..errors import CsError, TryAgain
 from ..ipc import Address
 from ..node.failover import MODEL, TIMEOUT_KEYS, FailoverTimes
+from ..node.nodelist import PREFIX
 from ..node.services import Services
-from ..types import FEATURES, InfoFlags
+from ..types import ALL_TRACK_TYPES, FEATURES, InfoFlags, NodeInfo, Value
 from .schedule import Timeouts
+from .votes import VOTE_KEYS, ConfiguredVotes
 
 T = TypeVar("T")
 
 _READ_TIMEOUT: Final = 0.25
 """Seconds to wait for cmap. It normally responds in less than a millisecond."""
 
+_NODELIST_TIMEOUT: Final = 1.0
+"""Seconds to wait for the node list, which takes one request per key."""
+
+_RECONFIGURING_PREFIXES: Final = (PREFIX, "quorum.", "config.totemconfig_reload_in_progress")
+"""If one of these keys changes, votequorum rereads its configuration and resets the expected votes."""
+
+_BARRIER: Final = "runtime.votequorum.ev_barrier"
+"""The expected votes as of the last start, reload or setexpected."""
+
 MODEL_NOT_SET: Final = (
     f"{MODEL} is not set, so a quorum device has no votes on this node; add a device section with "
-    "'model: votequorum-ipc' and 'votes: 1' to the quorum section of corosync.conf on all nodes, then reload "
-    "(for a simulated cluster, use votequorum-ipc serve --device 1)"
+    "'model: votequorum-ipc' to the quorum section of corosync.conf on all nodes, then reload "
+    "(for a simulated cluster, use votequorum-ipc serve --nodes 2 --device 1)"
 )
 
 
@@ -47,11 +58,23 @@ class Settings:
         self.timeouts = Timeouts()
         self.model_missing = False
         """Whether quorum.device.model is known to be unset."""
+        self.votes: ConfiguredVotes | None = None
+        """The configured votes, or None if we have not been able to read them."""
+        self.announced_expected_votes = 0
+        """The value in votequorum's last notification about expected votes. The caller sets this."""
         self._services = Services(address, server_uids)
+        self._cmap_failed = False
+        """Whether the last read failed with an error, as opposed to succeeding or timing out."""
+        self._tracking: Cmap | None = None
+        """The connection on which we track `_RECONFIGURING_PREFIXES`."""
+        self._votes_outdated = True
+        self._reset_by_reload = False
+        """Whether a reload has reset the expected votes, and they haven't risen since."""
+        self._barrier: Value | None = None
 
     async def refresh(self) -> Timeouts:
         """Reread the settings if cmap is responding, and return the timeouts."""
-        keys = await self._query(lambda cmap: cmap.get_all(TIMEOUT_KEYS))
+        keys = await self._query(lambda cmap: cmap.get_all((*TIMEOUT_KEYS, _BARRIER)), _READ_TIMEOUT)
         if keys is not None:
             times = FailoverTimes.of(keys)
             defaults = Timeouts()
@@ -60,7 +83,61 @@ class Settings:
                 sync_timeout=times.decision or defaults.sync_timeout,
             )
             self.model_missing = not keys.get(MODEL)
+            self._barrier = keys.get(_BARRIER)
+            await self._query(self._refresh_votes, _NODELIST_TIMEOUT)
         return self.timeouts
+
+    def minority_reason(self, members: Collection[int], info: NodeInfo) -> str:
+        """Explain why the device's vote could make a minority quorate, or return "" if it may vote.
+
+        master_wins and setexpected exist to make a minority quorate, so we don't object to them. Call this
+        for every view, because it keeps track of reloads.
+        """
+        if InfoFlags.QDEVICE_MASTER_WINS in info.flags:
+            return ""
+        if self.votes is None:
+            # Wait for a busy cmap, but don't withdraw the vote that an earlier process has left in place.
+            if self._cmap_failed or InfoFlags.QDEVICE_CAST_VOTE in info.flags:
+                return ""
+            return "corosync has not reported the node list yet"
+
+        initial = self.votes.initial_expected
+        if info.node_expected_votes > initial:
+            self._reset_by_reload = False
+        self._read_key_changes()
+        if self._is_set_by_operator(info.node_expected_votes, initial):
+            return ""
+        return self.votes.minority_reason(members, info)
+
+    def _is_set_by_operator(self, expected_votes: int, initial: int) -> bool:
+        """Return whether the expected votes are the result of setexpected."""
+        if expected_votes < initial:
+            return True
+        if expected_votes > initial:
+            return expected_votes == self._barrier
+        # A node that has just started has this value too, but then there was no notification.
+        return expected_votes == self.announced_expected_votes and not self._reset_by_reload
+
+    async def _refresh_votes(self, cmap: Cmap) -> None:
+        if cmap is not self._tracking:
+            for prefix in _RECONFIGURING_PREFIXES:
+                await cmap.track_add(prefix, ALL_TRACK_TYPES)
+            self._tracking = cmap
+            self._votes_outdated = True
+        self._read_key_changes()
+        if self._votes_outdated:
+            keys = await cmap.items(PREFIX) | await cmap.get_all(VOTE_KEYS)
+            self.votes = ConfiguredVotes.of(keys)
+            self._votes_outdated = False
+
+    def _read_key_changes(self) -> None:
+        if self._tracking is None:
+            return
+        # If the connection was lost, the next refresh replaces it.
+        with contextlib.suppress(CsError):
+            while self._tracking.next_event_nowait() is not None:
+                self._votes_outdated = True
+                self._reset_by_reload = True
 
     async def explain_rejection(self, flags: InfoFlags) -> str:
         """Explain which setting made votequorum reject the device. Return "" if the cause is unknown.
@@ -68,7 +145,7 @@ class Settings:
         Args:
             flags: This node's flags from `getinfo`.
         """
-        keys = await self._query(lambda cmap: cmap.items("quorum."))
+        keys = await self._query(lambda cmap: cmap.items("quorum."), _READ_TIMEOUT)
         if keys is None:
             return ""
         if MODEL not in keys:
@@ -93,8 +170,12 @@ class Settings:
     async def aclose(self) -> None:
         await self._services.aclose()
 
-    async def _query(self, call: Callable[[Cmap], Awaitable[T]]) -> T | None:
+    async def _query(self, call: Callable[[Cmap], Awaitable[T]], timeout: float) -> T | None:
         """Return the result of a cmap call, or None if it fails or times out."""
-        with move_on_after(_READ_TIMEOUT), contextlib.suppress(CsError):
-            return await self._services.configuration.call(call)
+        self._cmap_failed = False
+        with move_on_after(timeout):
+            try:
+                return await self._services.configuration.call(call)
+            except CsError as error:
+                self._cmap_failed = not isinstance(error, TryAgain)
         return None

@@ -24,6 +24,7 @@ from ..types import (
     ALL_TRACK_TYPES,
     CpgConfchg,
     CpgTotemConfchg,
+    ExpectedVotesNotification,
     QuorumNodelistNotification,
     QuorumType,
     QuorumV1Notification,
@@ -92,6 +93,7 @@ class LockGroup:
             self.votequorum = None
             if self._quorum.quorum_type is QuorumType.SET:
                 self.votequorum = await enter(Votequorum.initialize(address=sibling(address, "votequorum")))
+                await self.votequorum.trackstart()
 
             self.cmap = await enter(Cmap.initialize(address=sibling(address, "cmap")))
             await self.cmap.track_add(_RELOAD_KEY, ALL_TRACK_TYPES)
@@ -130,7 +132,10 @@ class LockGroup:
 
     async def wait(self, timeout: float) -> None:
         """Wait until there is an event for `dispatch` to handle, or until `timeout` seconds have passed."""
-        await wait_for_any([self._quorum.connection, self._cpg.connection, self.cmap.connection], timeout)
+        connections = [self._quorum.connection, self._cpg.connection, self.cmap.connection]
+        if self.votequorum is not None:
+            connections.append(self.votequorum.connection)
+        await wait_for_any(connections, timeout)
 
     def dispatch(self, contender: Contender) -> None:
         """Pass all pending events to `contender`.
@@ -141,8 +146,17 @@ class LockGroup:
         while (key_change := self.cmap.next_event_nowait()) is not None:
             if not key_change.new:  # The reload has finished.
                 self.config_changed = True
+        self._dispatch_votequorum_events()
         self._dispatch_quorum_events(contender)
         self._dispatch_cpg_events(contender)
+
+    def _dispatch_votequorum_events(self) -> None:
+        if self.votequorum is None:
+            return
+        # The quorum service does not report setexpected unless the partition gains or loses quorum.
+        while (event := self.votequorum.next_event_nowait()) is not None:
+            if isinstance(event, ExpectedVotesNotification):
+                self.config_changed = True
 
     def _dispatch_quorum_events(self, contender: Contender) -> None:
         while (notification := self._quorum.next_event_nowait()) is not None:

@@ -192,7 +192,7 @@ class LockPermit:
             if unsafe_reason:
                 unsafe_reason += " (or use --fenced if your cluster fences failed nodes)"
                 # An unsafe configuration is fatal at startup, unless it includes a quorum device. In that
-                # case, it may become safe once the device registers.
+                # case, it may become safe once corosync has seen more nodes.
                 if not self._has_read_terms and not terms.device:
                     self._contender.fatal_error = unsafe_reason
             self._contender.terms = terms

@@ -1,7 +1,8 @@
 """Check whether a cluster's configuration is safe for a lock, and derive the lock's timing from it.
 
 The protocol in `rules` assumes that any two quorate partitions share a node or the quorum device. See
-votequorum(5) and corosync.conf(5) for the settings that break this assumption.
+votequorum(5) and corosync.conf(5) for the settings that break this assumption. It can also fail until
+corosync has seen all nodes, as `qdevice.votes` explains. Only one of the quorate partitions then takes part.
 """
 
 from __future__ import annotations
@@ -12,13 +13,10 @@ from typing import Final
 from ..cmap import Cmap
 from ..node.failover import TIMEOUT_KEYS, FailoverTimes
 from ..node.nodelist import PREFIX
+from ..qdevice.votes import MAX_VOTES, member_votes, node_votes
 from ..types import FEATURES, InfoFlags, NodeInfo, Value
 from ..votequorum import Votequorum
 from .rules import Terms
-
-_MAX_VOTES: Final = 510
-"""Maximum number of votes in a cluster. votequorum stores the quorum threshold (just over half of the votes)
-in 8 bits, so a larger total would overflow that field."""
 
 _DEVICE_TIMEOUT_FACTOR: Final = 1.6
 """corosync-qdevice can take 1.6 times `quorum.device.timeout` to give up on an unreachable server. Its vote
@@ -37,14 +35,16 @@ async def read_terms(cmap: Cmap, votequorum: Votequorum | None, stop_within: flo
 
 
 def unsafe_reason(info: NodeInfo | None, nodelist: Mapping[str, Value]) -> str:
-    """If the configuration would let two nodes hold a lock at the same time, explain why and how to fix it.
+    """If two nodes could hold a lock at the same time, explain why and how to fix it.
+
+    The result can change with the membership, quorum, the expected votes and the configuration.
 
     Args:
         info: The result of `getinfo` for this node, or None if votequorum is not in use.
         nodelist: The cmap keys that start with `nodelist.`.
 
     Returns:
-        The explanation, or an empty string if the configuration is safe.
+        The explanation, or an empty string if this node may compete for the lock.
     """
     if info is None:
         return (
@@ -59,30 +59,38 @@ def unsafe_reason(info: NodeInfo | None, nodelist: Mapping[str, Value]) -> str:
             "master_wins allows two partitions to be quorate simultaneously; disable it on the quorum device"
         )
 
-    node_votes = _configured_votes(nodelist)
-    total_votes = node_votes + info.qdevice_votes
-    if total_votes > _MAX_VOTES:
-        return f"this cluster has {total_votes} votes, but votequorum supports at most {_MAX_VOTES}"
-    # A node only includes the device in its expected votes once the device has registered on that node. Until
-    # then, the device's votes don't count toward quorum either.
-    if 2 * info.quorum <= node_votes or 2 * info.quorum < total_votes:
+    all_node_votes = sum(node_votes(nodelist).values())
+    total_votes = all_node_votes + info.qdevice_votes
+    if total_votes > MAX_VOTES:
+        return f"this cluster has {total_votes} votes, but votequorum supports at most {MAX_VOTES}"
+    if 2 * info.quorum <= all_node_votes:
         return (
             f"two partitions can both be quorate, because quorum requires only {info.quorum} of "
             f"{total_votes} votes; once all nodes are up, run 'votequorum-ipc setexpected {total_votes}', "
             "or correct expected_votes in corosync.conf"
         )
+    if info.quorate and not _outvotes_the_rest(info, total_votes):
+        return (
+            f"another partition could be quorate too, because quorum requires only {info.quorum} of "
+            f"{total_votes} votes until corosync has seen all nodes; start the missing nodes, or "
+            f"set expected_votes: {total_votes} in the quorum section of corosync.conf"
+        )
     return ""
 
 
-def _configured_votes(nodelist: Mapping[str, Value]) -> int:
-    """Return the total votes of all configured nodes, whether or not they are members."""
-    total = 0
-    for key in nodelist:
-        if not key.endswith(".nodeid"):
-            continue
-        votes = nodelist.get(key.removesuffix("nodeid") + "quorum_votes")
-        if isinstance(votes, int):
-            total += votes
-        else:
-            total += 1
-    return total
+def _outvotes_the_rest(info: NodeInfo, total_votes: int) -> bool:
+    """Return whether a quorate partition may hold the lock even if the other nodes are quorate too.
+
+    The partition needs a majority of all votes. In a tie, the side without the device wins.
+    """
+    if 2 * info.quorum > total_votes:
+        return True
+    votes = member_votes(info)
+    if votes >= info.quorum:
+        # Don't count the device. The partition would stay quorate without it, so the quorum service would not
+        # notify us if the device voted for the other nodes instead.
+        return 2 * votes >= total_votes
+    if votes == 0:
+        # In this tie, the other nodes have no more votes than the device, so they can't be quorate alone.
+        return 2 * info.qdevice_votes >= total_votes
+    return 2 * (votes + info.qdevice_votes) > total_votes

@@ -1,0 +1,170 @@
+"""Tests when a `Lease` withholds its vote from a minority, and when a device warns about its votes."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import re
+from collections.abc import AsyncIterator
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trio
+
+from harness.config import Config, Device, Node
+from harness.waiting import DEADLINE
+from tests.conftest import StartDaemon
+from votequorum_ipc import Cfg, Votequorum
+from votequorum_ipc.qdevice import Ballot, Lease, QuorumDevice, run_qdevice, settings
+from votequorum_ipc.testing import DeviceConfig, SimulatedCluster, simulated_cluster
+
+MINORITY = "votes with the device, not a majority"
+
+
+class RunningLease:
+    """Collects the ballots of a device."""
+
+    def __init__(self) -> None:
+        self.sender, self._ballots = trio.open_memory_channel[Ballot](float("inf"))
+
+    async def ballot(self) -> Ballot:
+        """Return a ballot that reflects everything that happened before this call."""
+        with contextlib.suppress(trio.WouldBlock):
+            while True:
+                self._ballots.receive_nowait()
+        # One round may be in progress, and the next one rereads the settings only after its poll.
+        ballots: list[Ballot] = []
+        with trio.fail_after(DEADLINE):
+            while len(ballots) < 3 or ballots[-1].vote is None:
+                ballots.append(await self._ballots.receive())
+        return ballots[-1]
+
+
+@contextlib.asynccontextmanager
+async def lease(directory: Path, **options: Any) -> AsyncIterator[RunningLease]:
+    device = RunningLease()
+    run = partial(run_qdevice, "lease", Lease(directory), 0.02, report=device.sender.send_nowait, **options)
+    async with trio.open_nursery() as nursery:
+        await nursery.start(run)
+        yield device
+        nursery.cancel_scope.cancel()
+
+
+def start_alone(cluster: SimulatedCluster) -> None:
+    cluster.kill(*cluster.config.nodeids)
+    cluster.up(1)
+
+
+@pytest.mark.parametrize(("nodes", "votes"), [(3, 1), (5, 3)])
+async def test_no_vote_for_minority_after_cold_start(tmp_path: Path, nodes: int, votes: int) -> None:
+    async with simulated_cluster(nodes, device=DeviceConfig(votes=votes)) as cluster:
+        start_alone(cluster)
+        async with lease(tmp_path, address=cluster.address(1)) as device:
+            assert MINORITY in (await device.ballot()).reason
+            assert not cluster.model.node(1).quorate
+            assert not any(tmp_path.iterdir()), "the lease must remain available to the other nodes"
+            cluster.up(2)
+            assert (await device.ballot()).vote
+
+
+async def test_master_wins_keeps_minority_vote(tmp_path: Path) -> None:
+    async with simulated_cluster(4, device=DeviceConfig(votes=1)) as cluster:
+        start_alone(cluster)
+        async with lease(tmp_path, address=cluster.address(1), master_wins=True) as device:
+            assert (await device.ballot()).vote
+            assert cluster.model.node(1).quorate
+
+
+@pytest.mark.parametrize("expected_votes", [4, 5, 6, 7])
+async def test_setexpected_keeps_minority_vote(tmp_path: Path, expected_votes: int) -> None:
+    """A node that has just started expects 5 votes, so these values lie on both sides of that."""
+    async with (
+        simulated_cluster(5, device=DeviceConfig(votes=3)) as cluster,
+        lease(tmp_path, address=cluster.address(1)) as device,
+        await cluster.connect(1) as votequorum,
+    ):
+        cluster.kill(2, 3, 4, 5)
+        assert MINORITY in (await device.ballot()).reason
+        await votequorum.setexpected(expected_votes)
+        assert (await device.ballot()).vote
+        assert cluster.model.node(1).quorate
+
+
+async def test_reload_is_not_taken_for_setexpected(tmp_path: Path) -> None:
+    """A reload also lowers the expected votes, and votequorum sends the same notification."""
+    async with (
+        simulated_cluster(3, device=DeviceConfig(votes=1)) as cluster,
+        lease(tmp_path, address=cluster.address(1)) as device,
+    ):
+        cluster.kill(2, 3)
+        await device.ballot()
+        cluster.reload(cluster.config)
+        assert MINORITY in (await device.ballot()).reason
+
+
+async def test_corosync_reload_and_setexpected(start_daemon: StartDaemon, tmp_path: Path) -> None:
+    """One of three real nodes starts alone."""
+    nodes = tuple(Node(nodeid, f"127.0.0.{nodeid}") for nodeid in (1, 2, 3))
+    daemon = start_daemon(Config(nodes=nodes, device=Device(model="votequorum-ipc", votes=1)))
+    directory = tmp_path / "lease"
+    directory.mkdir()
+    with daemon.namespace():
+        async with lease(directory) as device, Votequorum.initialize() as votequorum, Cfg.initialize() as cfg:
+            assert MINORITY in (await device.ballot()).reason
+            await votequorum.setexpected(4)
+            await device.ballot()
+            await cfg.reload_config()
+            assert MINORITY in (await device.ballot()).reason
+            assert (await votequorum.getinfo()).node_expected_votes == 3
+            await votequorum.setexpected(4)
+            await device.ballot()
+            await votequorum.setexpected(3)
+            assert (await device.ballot()).vote
+
+
+async def test_no_vote_until_node_list_is_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with simulated_cluster(2, device=DeviceConfig(votes=1)) as cluster:
+        monkeypatch.setattr(settings, "_READ_TIMEOUT", 0)
+        async with lease(tmp_path, address=cluster.address(1)) as device:
+            assert (await device.ballot()).reason == "corosync has not reported the node list yet"
+            monkeypatch.setattr(settings, "_READ_TIMEOUT", DEADLINE)
+            assert (await device.ballot()).vote
+
+
+async def test_lease_votes_without_cmap(tmp_path: Path) -> None:
+    async with simulated_cluster(2, device=DeviceConfig(votes=1)) as cluster:
+        address = cluster.address(1).replace("{service}", "votequorum")
+        async with lease(tmp_path, address=address) as device:
+            assert (await device.ballot()).vote
+
+
+@pytest.mark.parametrize(
+    ("nodes", "votes", "uses_lease", "remedies"),
+    [
+        (5, 2, True, ["set expected_votes: 7"]),
+        (3, 1, False, ["set expected_votes: 4"]),
+        (3, 1, True, []),
+        (4, 1, False, []),
+        (5, None, False, []),
+    ],
+)
+async def test_unsafe_votes_are_logged_once(
+    tmp_path: Path,
+    caplog: pytest.LogCaptureFixture,
+    nodes: int,
+    votes: int | None,
+    uses_lease: bool,
+    remedies: list[str],
+) -> None:
+    caplog.set_level(logging.WARNING)
+    async with simulated_cluster(nodes, device=DeviceConfig(votes=votes)) as cluster:
+        if uses_lease:
+            async with lease(tmp_path, address=cluster.address(1)) as device:
+                await device.ballot()
+        else:
+            async with QuorumDevice("own", address=cluster.address(1)) as own:
+                await own.cast(True)
+                await own.cast(True)
+    assert re.findall(r"set expected_votes: \d+", caplog.text) == remedies

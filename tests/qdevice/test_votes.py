@@ -1,0 +1,44 @@
+"""Compares the rules for a `Lease` and for the device's warning with the cluster model."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+
+from votequorum_ipc.qdevice.votes import ConfiguredVotes
+
+from .small_clusters import can_coexist, can_split, cmap_keys, configurations, partitions, small_clusters
+
+
+@small_clusters
+def test_warning_exactly_if_cluster_can_split(votes: tuple[int, ...]) -> None:
+    for config in configurations([votes]):
+        configured = ConfiguredVotes.of(cmap_keys(config))
+        every = partitions(config)
+        warning = configured.split_brain_warning(refuses_minorities=False)
+        assert bool(warning) == can_split(every), config
+
+        leased = []
+        for partition in every:
+            info = partition.with_vote
+            if info.quorate and not configured.minority_reason(partition.members, info):
+                leased.append(partition)
+        on_their_own = [partition for partition in every if partition.without_vote.quorate]
+        splits_with_lease = can_coexist(leased, on_their_own)
+        assert bool(configured.split_brain_warning(refuses_minorities=True)) == splits_with_lease, config
+        assert ("with any device" in warning) == splits_with_lease, config
+
+        if warning:
+            [expected_votes] = re.findall(r"set expected_votes: (\d+)", warning)
+            assert not can_split(partitions(replace(config, expected_votes=int(expected_votes)))), config
+
+
+@small_clusters
+def test_complete_cluster_loses_no_failover(votes: tuple[int, ...]) -> None:
+    """Once all nodes have been together, a `Lease` refuses exactly the partitions that it couldn't help."""
+    for config in configurations([votes]):
+        configured = ConfiguredVotes.of(cmap_keys(config))
+        for partition in partitions(config):
+            if partition.was_complete:
+                refuses = bool(configured.minority_reason(partition.members, partition.without_vote))
+                assert refuses != partition.with_vote.quorate, (config, partition)

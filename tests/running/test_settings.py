@@ -1,0 +1,93 @@
+"""Compares the lock's rule with the cluster model and with `check`, for every small cluster with a device."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.qdevice.small_clusters import (
+    can_coexist,
+    can_split,
+    cmap_keys,
+    configurations,
+    partitions,
+    small_clusters,
+)
+from votequorum_ipc.check import Bounds, DeviceKind, Reachability, check
+from votequorum_ipc.cluster import ClusterConfig, DeviceConfig
+from votequorum_ipc.running.settings import unsafe_reason
+from votequorum_ipc.types import NodeInfo
+
+
+def may_lock(info: NodeInfo, config: ClusterConfig) -> bool:
+    return info.quorate and not unsafe_reason(info, cmap_keys(config))
+
+
+@small_clusters
+def test_two_partitions_never_lock(votes: tuple[int, ...]) -> None:
+    for config in configurations([votes]):
+        with_vote = []
+        without_vote = []
+        for partition in partitions(config):
+            accepted_with_vote = may_lock(partition.with_vote, config)
+            if accepted_with_vote:
+                with_vote.append(partition)
+            # The lock isn't notified if the partition loses the vote and stays quorate.
+            unnoticed = accepted_with_vote and partition.without_vote.quorate
+            if unnoticed or may_lock(partition.without_vote, config):
+                without_vote.append(partition)
+        assert not can_coexist(with_vote, without_vote), config
+
+
+@small_clusters
+def test_lock_waits_only_if_cluster_can_split(votes: tuple[int, ...]) -> None:
+    """Even then, it must not wait in a partition that has seen all nodes."""
+    for config in configurations([votes]):
+        every = partitions(config)
+        is_safe = not can_split(every)
+        for partition in every:
+            if not is_safe and not partition.was_complete:
+                continue
+            for info in (partition.with_vote, partition.without_vote):
+                assert unsafe_reason(info, cmap_keys(config)) == "", (config, partition)
+
+
+@pytest.mark.parametrize(
+    "votes",
+    [
+        (1, 1),
+        (1, 2),
+        *(
+            pytest.param(votes, marks=pytest.mark.thorough)
+            for votes in [
+                (1,) * 3,
+                (1,) * 4,
+                (1,) * 5,
+                (1,) * 6,
+                (1,) * 7,
+                (1, 1, 2),
+                (1, 2, 3),
+                (1, 1, 2, 2),
+                (2, 2, 2),
+            ]
+        ),
+    ],
+    ids=lambda votes: "+".join(map(str, votes)),
+)
+def test_lock_waits_exactly_if_check_finds_split_brain(votes: tuple[int, ...]) -> None:
+    for config in configurations([votes]):
+        [verdict] = check(config, device=DeviceKind.EXCLUSIVE, bounds=Bounds(faults=2)).verdicts_on(
+            "split brain"
+        )
+        infos = []
+        for partition in partitions(config):
+            infos += [partition.with_vote, partition.without_vote]
+        waits = any(info.quorate and not may_lock(info, config) for info in infos)
+        assert verdict.outcome is (Reachability.HAPPENS if waits else Reachability.CANNOT_HAPPEN), config
+
+
+def test_nodes_without_ids_are_counted() -> None:
+    """With UDP, corosync derives missing node ids from the addresses."""
+    config = ClusterConfig.of(3, device=DeviceConfig(votes=1))
+    nodelist = {f"nodelist.node.{position}.ring0_addr": f"192.0.2.{position}" for position in range(3)}
+    reasons = [unsafe_reason(partition.with_vote, nodelist) for partition in partitions(config)]
+    assert any("only 2 of 4 votes" in reason for reason in reasons)

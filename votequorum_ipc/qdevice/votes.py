@@ -1,0 +1,137 @@
+"""Compares a partition's votes with all configured votes. No I/O.
+
+If corosync.conf sets `quorum.device.votes` but not `expected_votes`, a node starts out expecting only the
+nodes' votes. It raises its expected votes to the votes of its members plus those of the device, so it doesn't
+expect all votes until it has seen all nodes together. Until then, a partition can be quorate without a
+majority. A reload lowers the expected votes again.
+
+Source: `votequorum_readconfig` and `recalculate_quorum` in exec/votequorum.c of corosync 3.1.7. Tests check
+that this module agrees with the cluster model.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from typing import Final, Self
+
+from ..types import InfoFlags, NodeInfo, Value
+
+MAX_VOTES: Final = 510
+"""Maximum number of votes in a cluster. votequorum stores the quorum threshold (just over half of the votes)
+in 8 bits, so a larger total would overflow that field."""
+
+_DEVICE_VOTES: Final = "quorum.device.votes"
+_EXPECTED_VOTES: Final = "quorum.expected_votes"
+VOTE_KEYS: Final = (_DEVICE_VOTES, _EXPECTED_VOTES)
+"""The cmap keys that `ConfiguredVotes.of` reads in addition to the node list."""
+
+_NODE_KEY: Final = re.compile(r"nodelist\.node\.(\d+)\.")
+
+
+def node_votes(nodelist: Mapping[str, Value]) -> dict[int, int]:
+    """Map the id of each configured node to its votes, given the cmap keys that start with `nodelist.`.
+
+    With UDP, the node list may omit the ids. Such nodes get negative ids here.
+    """
+    positions = {int(match[1]) for key in nodelist if (match := _NODE_KEY.match(key))}
+    votes = {}
+    for position in positions:
+        prefix = f"nodelist.node.{position}."
+        node_id = _get_int(nodelist, f"{prefix}nodeid", 0) or -(position + 1)
+        votes[node_id] = _get_int(nodelist, f"{prefix}quorum_votes", 1)
+    return votes
+
+
+def _get_int(keys: Mapping[str, Value], key: str, default: int) -> int:
+    value = keys.get(key)
+    return value if isinstance(value, int) else default
+
+
+def member_votes(info: NodeInfo) -> int:
+    """Return the votes of the partition's nodes, without those of the device."""
+    if InfoFlags.QDEVICE_CAST_VOTE in info.flags:
+        return info.total_votes - info.qdevice_votes
+    return info.total_votes
+
+
+@dataclass(frozen=True, slots=True)
+class ConfiguredVotes:
+    """The votes in the corosync.conf of a cluster with a quorum device.
+
+    Attributes:
+        nodes: Maps each node id to the node's votes.
+        device: The device's votes.
+        initial_expected: The expected votes of a node that has just started.
+    """
+
+    nodes: Mapping[int, int]
+    device: int
+    initial_expected: int
+
+    @classmethod
+    def of(cls, keys: Mapping[str, Value]) -> Self:
+        """Create an instance from the node list and the values of `VOTE_KEYS`."""
+        nodes = node_votes(keys)
+        expected = sum(nodes.values())
+        device = keys.get(_DEVICE_VOTES)
+        if not isinstance(device, int):
+            # corosync expects the default votes from the start.
+            device = max(expected - 1, 0)
+            expected += device
+        return cls(nodes, device, _get_int(keys, _EXPECTED_VOTES, 0) or expected)
+
+    @property
+    def total(self) -> int:
+        """The votes of all nodes and the device."""
+        return sum(self.nodes.values()) + self.device
+
+    def minority_reason(self, members: Collection[int], info: NodeInfo) -> str:
+        """Explain that a partition has at most half of the votes even with the device, or return ""."""
+        listed = sum(self.nodes.get(node_id, 0) for node_id in members)
+        # During a membership change, getinfo doesn't count the new members yet. After setvotes, or if the
+        # node list has no ids, it counts more than we have found there.
+        votes = max(listed, member_votes(info)) + self.device
+        if 2 * votes > self.total:
+            return ""
+        return f"this partition would have only {votes} of {self.total} votes with the device, not a majority"
+
+    def split_brain_warning(self, *, refuses_minorities: bool) -> str:
+        """Explain that two partitions can be quorate although the device votes for only one, or return "".
+
+        Args:
+            refuses_minorities: Whether the device withholds its vote if there is a `minority_reason`.
+        """
+        without_device = self._smallest_rival()
+        if without_device is None:
+            return ""
+        with_device = self.total - without_device
+        if with_device > without_device:
+            condition = "with any device"
+        elif refuses_minorities:
+            return ""
+        else:
+            condition = "unless the device uses a Lease"
+        return (
+            f"until corosync has seen all nodes, two partitions can be quorate {condition}: one with "
+            f"{without_device} of {self.total} votes, and the other nodes with the device; "
+            f"set expected_votes: {self.total} in the quorum section of corosync.conf on all nodes"
+        )
+
+    def _smallest_rival(self) -> int | None:
+        """Return the fewest votes that are quorate on their own while the rest is quorate with the device."""
+        if self.total > MAX_VOTES:
+            return None
+        sums = {0}
+        for votes in self.nodes.values():
+            sums |= {subtotal + votes for subtotal in sums}
+        if 0 not in self.nodes.values():
+            sums.remove(max(sums))  # That partition would leave no node for the device to vote for.
+
+        for votes in sorted(sums):
+            is_quorate = 2 * votes > max(self.initial_expected, votes + self.device)
+            rest_is_quorate = 2 * (self.total - votes) > self.initial_expected
+            if is_quorate and rest_is_quorate:
+                return votes
+        return None
