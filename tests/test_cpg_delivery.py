@@ -26,7 +26,7 @@ from votequorum_ipc import (
 from votequorum_ipc._echoes import Echoes
 from votequorum_ipc.daemon.services.cpg import CpgService
 from votequorum_ipc.ipc import MAX_UNREAD_EVENT_BYTES
-from votequorum_ipc.testing import simulated_cluster
+from votequorum_ipc.testing import Latency, simulated_cluster
 from votequorum_ipc.wire import cpg as wire
 from votequorum_ipc.wire import message_id
 
@@ -203,26 +203,27 @@ async def test_messages_stay_in_order_if_another_task_closes():
     assert received == messages[: len(received)]
 
 
-async def test_mcast_waits_for_own_join_event(monkeypatch):
-    """Flow control may not apply to a new connection, so its messages could overflow corosync's queue."""
-    held = []
-
-    def hold(self, client, output):
-        if hasattr(output, "joined"):
-            held.append(lambda: deliver(self, client, output))
-        else:
-            deliver(self, client, output)
-
-    deliver = CpgService._deliver
-    monkeypatch.setattr(CpgService, "_deliver", hold)
-    async with simulated_member() as cpg:
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(cpg.mcast, bytes(10_000))
-            await settled()
-            await cpg.local_get()
-            assert cpg.connection.queued_events() == 0
-            held.pop()()
-        assert await next_message(cpg) == bytes(10_000)
+@pytest.mark.parametrize("size", [2, 2000])
+@pytest.mark.parametrize("cause", ["latency", "failover"])
+async def test_mcast_does_not_wait_for_join_event(cause, size):
+    """Nothing advances the simulator's clock, so the join is still on its way."""
+    options = {"latency": Latency(seed=1)} if cause == "latency" else {"detection_delay": True}
+    messages = [bytes([number]) * size for number in range(50)]
+    with fail_after(DEADLINE):
+        async with (
+            simulated_cluster(2, **options) as cluster,
+            Cpg.initialize(address=cluster.address(1)) as cpg,
+        ):
+            cluster.settle()
+            if cause == "failover":
+                cluster.kill(2)
+            await cpg.join("group")
+            for message in messages:
+                await cpg.mcast(message)
+            await cpg.local_get()  # The node has read all messages.
+            assert cpg.next_event_nowait() is None
+            cluster.settle()
+            assert [await next_message(cpg) for _ in messages] == messages
 
 
 class Scalar(ctypes.c_uint32):

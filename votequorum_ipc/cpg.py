@@ -81,10 +81,6 @@ nothing until its token and consensus timeouts have expired. That takes 66 s if 
 _MARKER_DELAY: Final = 0.25
 """How long `finalize` waits for pending messages before it checks whether they were dropped, in seconds."""
 
-_MAX_EARLY_BYTES: Final = 1024
-"""How much we send before we know that flow control applies to the connection; see `_wait_for_flow_control`.
-This is less than one entry in corosync's send queue."""
-
 _DROPPED: Final = "corosync dropped at least one earlier message, probably because its send queue was full"
 
 _PID_MAX_LIMIT: Final = 1 << 22
@@ -138,8 +134,6 @@ class Cpg(Handle[CpgEvent]):
         self._delivery_timeout = INFINITY
         self._echoes = Echoes()
         """Tracks the unfragmented messages. corosync acknowledges fragments, so they need no tracking."""
-        self._has_flow_control = False
-        self._early_bytes = 0
         self._partial_messages: dict[CpgAddress, bytearray] = {}
         connection._on_raw_event = self._observe
 
@@ -426,21 +420,7 @@ class Cpg(Handle[CpgEvent]):
             await self._retry(self._send_fragments, data)
             return
         request = wire.MCAST.encode(guarantee=wire.AGREED, message=data)
-        if not self._has_flow_control:
-            await self._wait_for_flow_control(len(request))
         await self._retry(self._send_message, request, data)
-
-    async def _wait_for_flow_control(self, size: int) -> None:
-        """Wait until corosync's flow control applies to this connection, unless we have sent very little.
-
-        libqb only throttles the connections that exist when the send queue fills up, so a newer connection
-        can overflow the queue. Our first event shows that this is over: either our join has passed through
-        the queue, or the cluster has synchronized, which updates the flow control of every connection.
-        """
-        self._early_bytes += size
-        if self._early_bytes > _MAX_EARLY_BYTES:
-            await self._connection.wait_for_news()
-            self._has_flow_control = True
 
     def _check_can_send(self) -> None:
         # corosync silently drops a message that follows a leave request, and may never read one that follows
@@ -544,7 +524,6 @@ class Cpg(Handle[CpgEvent]):
         return CpgMessage(event.group_name, sender, bytes(message))
 
     def _confchg(self, event: wire.ConfchgCallback) -> CpgConfchg:
-        self._has_flow_control = True
         left = _changes(event.left_list)
         if self._leave_requested and (self.member, CpgReason.LEAVE) in left.items():
             self._echoes.end()
