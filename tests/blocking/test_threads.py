@@ -147,6 +147,22 @@ def test_call_times_out_if_other_thread_holds_lock(any_shm_daemon, pool):
         assert pool.submit(vq.getinfo).result(DEADLINE).node_id == 1
 
 
+@pytest.mark.parametrize("method", ["finalize", "close"])
+def test_close_outlasts_busy_thread(any_shm_daemon, pool, monkeypatch, method):
+    """The timeout expires while another thread is in the middle of a call."""
+    monkeypatch.setattr("votequorum_ipc._runtime.run_lock._MIN_TIMEOUT", 0)
+    with Cmap.initialize() as cmap:
+
+        async def keep_busy():
+            closing = pool.submit(getattr(cmap, method), timeout=0)
+            eventually(lambda: closing.done() or cmap._lock._is_contended)
+            return closing
+
+        run_blocking(keep_busy(), None, cmap._lock).result(DEADLINE)
+        with pytest.raises(BadHandle):
+            cmap.get("totem.cluster_name")
+
+
 @pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")
 def test_forked_child_does_not_deadlock_on_handle(any_shm_daemon):
     """The child raises `BadHandle` instead of waiting for a lock that another thread holds."""

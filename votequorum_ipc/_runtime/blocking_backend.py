@@ -95,14 +95,25 @@ def run_blocking(
 
 
 def close_blocking(
-    close: Callable[[], Coroutine[Any, Any, None]], timeout: float | None, lock: RunLock | None
+    close: Callable[[], Coroutine[Any, Any, None]],
+    timeout: float | None,
+    lock: RunLock | None,
+    explain: Callable[[float, str], Timeout] = timeout_error,
 ) -> None:
-    """Like `run_blocking(close(), timeout, lock)`, but also safe in a signal handler.
+    """Like `run_blocking(close(), ...)`, but `close` always runs, and this is safe in a signal handler.
+
+    The timeout only starts when we have the lock, which no thread holds while it waits.
 
     If the signal interrupted a call that holds the lock, that call may be accessing shared memory. In that
     case this function returns immediately, and the interrupted call runs `close` as soon as it releases the
     lock.
     """
+
+    async def close_with_timeout() -> None:
+        if timeout is None:
+            await close()
+        else:
+            await _with_deadline(close(), time.monotonic() + timeout, timeout, explain)
 
     def close_unless_closed() -> None:
         with contextlib.suppress(BadHandle, Timeout):
@@ -116,7 +127,7 @@ def close_blocking(
         if not interrupted.is_waiting:
             interrupted.postponed = close_unless_closed
             return
-    _run(close(), timeout, BlockingRun(BACKEND, lock, outer), timeout_error)
+    _run(close_with_timeout(), None, BlockingRun(BACKEND, lock, outer), explain)
 
 
 def _runs_with_lock(run: BlockingRun | None, lock: RunLock | None) -> list[BlockingRun]:
