@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import array
 import contextlib
+import itertools
+import os
 import random
 from collections.abc import AsyncIterator
 
@@ -40,6 +42,7 @@ from votequorum_ipc._runtime.backend import move_on_after, sleep
 from votequorum_ipc.cpg import MAX_MESSAGE_SIZE
 from votequorum_ipc.ipc import MAX_UNREAD_EVENT_BYTES, Connection, connect
 from votequorum_ipc.wire import cpg as wire
+from votequorum_ipc.wire import message_id
 
 OTHER = CpgAddress(1, 4242)
 """A made-up process. This works because corosync trusts the pid in the request."""
@@ -320,7 +323,7 @@ async def test_close_reports_unconfirmed_messages(socket_daemon, monkeypatch):
     """Leaving the block raises `Timeout` if the daemon has not read the last messages."""
     monkeypatch.setattr("votequorum_ipc.cpg._CLOSE_TIMEOUT", 0.01)
     monkeypatch.setattr("votequorum_ipc.cpg._MARKER_DELAY", 0)  # It expires before any event has been read.
-    with contextlib.ExitStack() as stack, pytest.raises(Timeout, match="last 2 messages"):  # noqa: PT012
+    with contextlib.ExitStack() as stack, pytest.raises(Timeout, match="2 messages may still be"):  # noqa: PT012
         async with Cpg.initialize() as cpg:
             await cpg.join("group")
             await cpg.mcast(b"delivered, but not read")
@@ -420,6 +423,43 @@ async def test_cancelled_join_and_leave_are_retryable(any_daemon: AnyDaemon):
         await cpg.leave()
         with pytest.raises(NotExist):
             await cpg.leave()
+
+
+@contextlib.contextmanager
+def cancelled_join(cpg, number):
+    """Cancel `join` as soon as it has sent its nth join request."""
+    start, numbers = cpg.connection._waiting.start, itertools.count(1)
+
+    def start_then_cancel(call):
+        start(call)
+        if message_id(call.message) == wire.JOIN.id and next(numbers) == number:
+            raise TimeoutError
+
+    with pytest.MonkeyPatch.context() as patch, contextlib.suppress(TimeoutError):
+        patch.setattr(cpg.connection._waiting, "start", start_then_cancel)
+        yield
+
+
+@pytest.mark.parametrize("cancelled", [[1], [2], [1, 1], [1, 2], [2, 1], [2, 2]], ids=str)
+@pytest.mark.parametrize("is_pid_taken", [False, True])
+async def test_repeated_join_adds_one_member(any_shm_daemon: AnyDaemon, is_pid_taken, cancelled):
+    """corosync's response to a repeated join is the same as for a pid that another container uses."""
+    group = os.urandom(4).hex()
+    with fail_after(DEADLINE):
+        async with await connect("cpg") as elsewhere, Cpg.initialize() as cpg:
+            if is_pid_taken:
+                await elsewhere.request(wire.JOIN.encode(group_name=group, pid=ME.pid, flags=0))
+            for number in [*cancelled, None]:
+                if cpg.member is None:
+                    with cancelled_join(cpg, number):
+                        await cpg.join(group)
+            assert (cpg.member != ME) == is_pid_taken
+            await cpg.mcast(b"joined")
+            async for event in cpg:
+                if isinstance(event, CpgMessage):
+                    break
+            assert event.sender == cpg.member
+            assert set(await cpg.membership_get(group)) == {ME, cpg.member}
 
 
 async def test_client_can_join_after_a_failed_leave(any_shm_daemon: AnyDaemon):

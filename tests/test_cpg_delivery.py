@@ -22,6 +22,7 @@ from votequorum_ipc import (
     Library,
     NotExist,
     Timeout,
+    blocking,
 )
 from votequorum_ipc._echoes import Echoes
 from votequorum_ipc.daemon.services.cpg import CpgService
@@ -325,10 +326,22 @@ async def test_closing_waits_until_message_is_delivered(held, mock_clock):
 async def test_close_times_out_if_mcast_is_undelivered(held, monkeypatch):
     monkeypatch.setattr("votequorum_ipc.cpg._DELIVERY_TIMEOUT", 0.01)
     async with simulated_cluster(1) as cluster:
-        with pytest.raises(Timeout, match=r"last message .* delivered nothing"):  # noqa: PT012
+        with pytest.raises(Timeout, match=r"may still be delivered.* nothing"):  # noqa: PT012
             async with Cpg.initialize(address=cluster.address(1)) as cpg:
                 await cpg.join("group")
                 await cpg.mcast(b"never")
+
+
+@pytest.mark.parametrize("size", [1, WHOLE + 1])
+@pytest.mark.parametrize("method", ["finalize", "close"])
+def test_blocking_close_timeout_warns_of_delivery(shm_daemon, method, size):
+    """A program that took the messages for lost would send them twice."""
+    with blocking.Cpg.initialize() as cpg:
+        cpg.join("group")
+        cpg.mcast(bytes(size))
+        with pytest.raises(Timeout, match="may still be delivered"):
+            getattr(cpg, method)(timeout=0)
+        assert "closed" in repr(cpg)
 
 
 async def test_exception_in_with_block_does_not_wait_for_delivery(held):

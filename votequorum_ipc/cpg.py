@@ -16,6 +16,7 @@ and the other cpg_*(3) man pages.
 from __future__ import annotations
 
 import contextlib
+import functools
 import os
 import weakref
 from collections import UserString
@@ -105,7 +106,8 @@ class Cpg(Handle[CpgEvent]):
 
     At the end of an `async with` block, the handle waits until its messages have been delivered, like
     `finalize`. It raises `Timeout` if the daemon doesn't respond for five seconds, or delivers nothing for
-    two minutes. If the block raised an exception, the handle only waits until the daemon has read them.
+    two minutes; the messages may still be delivered later. If the block raised an exception, the handle only
+    waits until the daemon has read them.
     """
 
     member: CpgAddress | None = None
@@ -179,8 +181,8 @@ class Cpg(Handle[CpgEvent]):
         """Wait until all messages have been delivered, then close the connection (cpg_finalize(3)).
 
         Unread events are discarded. If the handle is still in a group, it leaves with `CpgReason.PROCDOWN`.
-        The connection is closed even if this call fails or is cancelled, but in that case, any pending
-        messages may be lost.
+        The connection is closed even if this call fails or is cancelled, but in that case, each pending
+        message may be lost or may still be delivered.
 
         Raises:
             BadHandle: The handle has already been finalized; libcpg reports the same error. It is safe to
@@ -204,7 +206,7 @@ class Cpg(Handle[CpgEvent]):
             if self._echoes.pending:
                 if isinstance(error, Timeout):
                     raise
-                raise Library(f"{self._describe_pending()}: {error}") from error
+                raise Library(f"{self._describe_pending()} may have been lost: {error}") from error
         if self._echoes.take_loss():
             raise FailedOperation(_DROPPED)
 
@@ -256,15 +258,20 @@ class Cpg(Handle[CpgEvent]):
             yield
         if scope.cancelled_caught:
             self._discard_queued_events()  # Don't count messages that have come back but were not read yet.
-            raise Timeout(
-                f"{self._describe_pending()}: corosync {problem} for {seconds:g} s; "
-                "call finalize() to wait longer"
-            )
+            error = self._close_timeout_error(f"corosync {problem} for {seconds:g} s")
+            raise Timeout(f"{error}; to wait longer, call finalize() inside the block")
+
+    def _close_timeout_error(self, reason: str) -> Timeout:
+        if self._echoes.pending:
+            return Timeout(f"{self._describe_pending()} may still be delivered, although {reason}")
+        if self.member is not None:  # corosync may have acknowledged fragments that it hasn't delivered yet.
+            return Timeout(f"{reason}; messages that were sent may still be delivered")
+        return Timeout(reason)
 
     def _describe_pending(self) -> str:
         if self._echoes.pending == 1:
-            return "the last message may have been lost"
-        return f"the last {self._echoes.pending} messages may have been lost"
+            return "the last message"
+        return f"the last {self._echoes.pending} messages"
 
     # --- groups ---
 
@@ -285,7 +292,8 @@ class Cpg(Handle[CpgEvent]):
         if not group:
             # corosync accepts an empty name, but then does not notify the others when this member exits.
             raise InvalidParam("group name must not be empty")
-        if self._join_in_progress or self.member is not None or self._group not in (None, group):
+        has_joined = self.member is not None or self._leave_requested
+        if has_joined or self._join_in_progress or self._group not in (None, group):
             raise Exist(_HINTS["join EXIST"])
         self._join_in_progress = True
         try:
@@ -305,18 +313,26 @@ class Cpg(Handle[CpgEvent]):
             except Exist:
                 if self._has_sibling_in(group):
                     raise
-                if not may_have_joined:
-                    # Another member has the same pid as us, so that member must be in a different pid
-                    # namespace. Join with a made-up pid that is too large to belong to any real process.
-                    self._pid = _PID_MAX_LIMIT + int.from_bytes(os.urandom(3))
-                    await self._send_join(group)
+                # Either a cancelled call has joined already, or a member in another pid namespace has our
+                # pid. corosync only accepts a second join in the latter case.
+                try:
+                    await self._send_join(group, _made_up_pid())
+                except Exist:
+                    if not may_have_joined:
+                        raise
         except CsError:
             self._group = None
             raise
 
-    async def _send_join(self, group: str) -> None:
-        call = Call(wire.JOIN, wire.JOIN_RESPONSE, group_name=group, pid=self._pid, flags=self._flags)
-        await self._retry(self._call, call)
+    async def _send_join(self, group: str, pid: int | None = None) -> None:
+        """Join as `pid`, which defaults to `_pid`. Record it on success, even if the call is cancelled."""
+        new_pid = self._pid if pid is None else pid
+
+        def record_pid(_: object) -> None:
+            self._pid = new_pid
+
+        call = Call(wire.JOIN, wire.JOIN_RESPONSE, group_name=group, pid=new_pid, flags=self._flags)
+        record_pid(await self._retry(functools.partial(self._call, call, undo=record_pid)))
 
     def _has_sibling_in(self, group: str) -> bool:
         """Return whether another handle in this process has joined the group on the same daemon."""
@@ -539,6 +555,11 @@ _joined_handles: Final = weakref.WeakSet[Cpg]()
 
 def _group_name(group: str | UserString) -> str:
     return str(group) if isinstance(group, UserString) else group
+
+
+def _made_up_pid() -> int:
+    """Return a random pid that is too large to belong to any real process."""
+    return _PID_MAX_LIMIT + int.from_bytes(os.urandom(3))
 
 
 def _fragment(fragment_type: int, data: bytes, *, message_size: int) -> Call[Any]:

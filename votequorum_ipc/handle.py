@@ -26,6 +26,7 @@ from .errors import (
     InvalidParam,
     MessageError,
     NoSections,
+    Timeout,
     TryAgain,
     error_from_code,
 )
@@ -148,6 +149,10 @@ class Handle(Generic[EventT]):
 
     async def _flush(self) -> None:
         """Make the last calls before the connection is closed."""
+
+    def _close_timeout_error(self, reason: str) -> Timeout:
+        """Return the exception for a `_flush` that has timed out."""
+        return Timeout(reason)
 
     async def aclose(self) -> None:
         """Like `finalize`, but do nothing if the handle has already been finalized."""
@@ -364,7 +369,7 @@ class Handle(Generic[EventT]):
         *,
         response_size: int | None = None,
         deferred: bool = False,
-        undo: Callable[[ResponseT], Call[Any]] | None = None,
+        undo: Callable[[ResponseT], Call[Any] | None] | None = None,
         rollback: Callable[[ResponseT], Call[Any]] | None = None,
     ) -> ResponseT:
         """Send a request and return its decoded response.
@@ -373,8 +378,8 @@ class Handle(Generic[EventT]):
             call: The request, and the layout of its response.
             response_size: The maximum size of the response, if its layout has no fixed size.
             deferred: True if the daemon might respond to later requests before it responds to this one.
-            undo: Given the response, returns a call that deletes whatever the daemon created. It is used if
-                the original request is cancelled.
+            undo: Given the response, returns a call that deletes whatever the daemon created, or None. It
+                is used if the original request succeeds but is cancelled.
             rollback: Like `undo`, but only used if the process exits first. See `Connection.request`.
 
         Raises:
@@ -468,12 +473,15 @@ class Handle(Generic[EventT]):
 
 
 def _dependent_request(
-    call: Call[ResponseT], next_call: Callable[[ResponseT], Call[Any]], raw: bytes
+    call: Call[ResponseT], next_call: Callable[[ResponseT], Call[Any] | None], raw: bytes
 ) -> bytes | None:
     """Return the request that `next_call` derives from a response, or None if the response is an error."""
     if reply_error(raw) != CS_OK:
         return None
-    return next_call(call.response.decode(raw)).data
+    dependent = next_call(call.response.decode(raw))
+    if dependent is None:
+        return None
+    return dependent.data
 
 
 def event_decoder(

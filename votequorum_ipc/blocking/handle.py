@@ -55,16 +55,19 @@ class Handle(Generic[EventT]):
         """Close the connection and release all resources, even if the timeout expires.
 
         Any `dispatch` call that is waiting in another thread returns. Other pending calls raise `BadHandle`.
+        If another thread is busy encoding or decoding messages, the timeout starts once it has finished.
 
         Raises:
+            Timeout: Only `Cpg` waits for corosync. Its pending messages may be lost or may still be
+                delivered.
             BadHandle: The handle has already been finalized; the C libraries report the same error. It is
                 safe to call `finalize` inside a `with` block, though.
         """
-        close_blocking(self._handle._finalize, timeout, self._lock)
+        close_blocking(self._handle._finalize, timeout, self._lock, self._close_timeout)
 
     def close(self, *, timeout: float | None = None) -> None:
         """Like `finalize`, but do nothing if the handle has already been finalized."""
-        close_blocking(self._close, timeout, self._lock)
+        close_blocking(self._close, timeout, self._lock, self._close_timeout)
 
     async def _close(self) -> None:
         if not self._handle._finalized:
@@ -90,6 +93,9 @@ class Handle(Generic[EventT]):
 
     def _dispatch_timeout(self, timeout: float, operation: str) -> Timeout:
         return self._with_hint(Timeout(f"dispatch of corosync's events did not finish within {timeout:g} s"))
+
+    def _close_timeout(self, timeout: float, operation: str) -> Timeout:
+        return self._handle._close_timeout_error(f"{operation} did not finish within {timeout:g} s")
 
     def _with_hint(self, error: Timeout) -> Timeout:
         if self._handle.connection.has_failed:
