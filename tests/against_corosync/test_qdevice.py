@@ -100,7 +100,7 @@ def single(start_daemon: StartDaemon) -> Daemon:
 # --- a lease ---
 
 
-GUIDE = ROOT / "docs" / "howto" / "write-a-device.md"
+GUIDE = ROOT / "docs" / "quorum-devices.md"
 EXAMPLES = ROOT / "examples" / "qdevice"
 ARBITRATOR = "192.0.2.100"
 

@@ -104,7 +104,13 @@ def programs_of(*pages: Path) -> dict[str, str]:
     }
 
 
+DEVICE_PROGRAMS = {
+    name: program
+    for name, program in programs_of(ROOT / "docs" / "quorum-devices.md").items()
+    if "my_storage_is_mine" not in program  # The reader supplies this function.
+}
 PROGRAMS = {
+    **DEVICE_PROGRAMS,
     "in_trio.py": TRIO,
     "in_asyncio.py": ASYNCIO,
     "blocking.py": BLOCKING,
@@ -152,7 +158,7 @@ def test_examples_pass_type_check_with_pyright(programs: Path) -> None:
         "extraPaths": [str(ROOT)],
         "reportMatchNotExhaustive": False,
         # These examples have unannotated empty lists, which only pyright complains about.
-        "ignore": [*programs_of(*PAGES)],
+        "ignore": [*programs_of(*PAGES), *DEVICE_PROGRAMS],
     }
     (programs / "pyrightconfig.json").write_text(json.dumps(settings))
     argv = [command, "--outputjson", "--pythonpath", sys.executable]

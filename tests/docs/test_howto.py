@@ -211,13 +211,13 @@ def test_alert_example_sends_mail(served: Served, tmp_path: Path) -> None:
 
 
 def test_device_example_exits_1_without_corosync(host: Host, tmp_path: Path) -> None:
-    done = run(host, sys.executable, "-c", block("write-a-device"), str(tmp_path / "lock"))
+    done = run(host, sys.executable, "-c", block("../quorum-devices"), str(tmp_path / "lock"))
     assert done.stderr.startswith("the device cannot vote: corosync is not running here")
     assert done.returncode == 1
 
 
 def test_status_command_shows_who_holds_the_lease(served: Served, tmp_path: Path) -> None:
-    program = block("write-a-device").replace("sys.argv[1]", repr(str(tmp_path)))
+    program = block("../quorum-devices").replace("sys.argv[1]", repr(str(tmp_path)))
     with running(served.host, program):
         eventually(lambda: "node 1 holds the lease" in on_host(served.host, "qdevice", "status").stdout)
     # The vote of a killed device would change the results of other tests that share this cluster.
@@ -228,7 +228,7 @@ def test_status_command_shows_who_holds_the_lease(served: Served, tmp_path: Path
     ("page", "program"),
     [
         ("run-while-quorate", slice(1, 2)),
-        ("write-a-device", slice(1, 2)),
+        ("../quorum-devices", slice(-1, None)),
     ],
 )
 def test_pytest_examples_pass(tmp_path: Path, page: str, program: slice) -> None:

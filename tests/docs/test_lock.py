@@ -1,4 +1,4 @@
-"""Run the "Try it without a cluster" example in docs/lock.md."""
+"""Run the "Try it without a cluster" example in docs/run.md."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from votequorum_ipc.types import ValueType
 
 
 def test_lock_example_runs_on_one_node(real_corosync: None, tmp_path: Path) -> None:
-    [loop] = re.findall(r"```sh\n(for .*?)```", (ROOT / "docs" / "lock.md").read_text(), re.DOTALL)
+    [loop] = re.findall(r"```sh\n(for .*?)```", (ROOT / "docs" / "run.md").read_text(), re.DOTALL)
     ours = [sys.executable, "-m", "votequorum_ipc"]
     function = f'votequorum-ipc() {{ exec {shlex.join(ours)} "$@"; }}'
     script = "\n".join([function, "trap 'kill $(jobs -p); wait; exit' TERM", loop, "wait"])

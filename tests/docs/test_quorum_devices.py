@@ -24,14 +24,21 @@ from harness.host import ROOT
 from harness.waiting import DEADLINE, eventually
 from tests.cli.command import ENVIRONMENT, run_cli, status
 from tests.conftest import StartDaemon
+from tests.qdevice.small_clusters import cmap_keys
 from tests.qdevice.support import CAST, REGISTERED
-from votequorum_ipc.cluster import DeviceConfig
+from votequorum_ipc.cluster import ClusterConfig, DeviceConfig
 from votequorum_ipc.qdevice import QuorumDevice
+from votequorum_ipc.qdevice.votes import ConfiguredVotes
 from votequorum_ipc.testing import SimulatedCluster, simulated_cluster
 
 TEXT = (ROOT / "docs" / "quorum-devices.md").read_text()
 REFERENCE = (ROOT / "docs" / "reference" / "api" / "qdevice.md").read_text()
-BLOCKS = re.findall(r"```python\n(.*?)```", TEXT + REFERENCE, re.DOTALL)
+BLOCKS = [
+    block
+    for block in re.findall(r"```python\n(.*?)```", TEXT + REFERENCE, re.DOTALL)
+    if "my_storage_is_mine" in block
+]
+"""The examples with a custom callback. test_howto.py runs the others."""
 ROWS = [
     tuple(map(int, row)) for row in re.findall(r"^\| (\d) \| (\d) \| (\d) \| (\d) \|", TEXT, re.MULTILINE)
 ]
@@ -206,6 +213,29 @@ async def test_vote_table_matches_simulator(nodes: int, device: int, expected: i
             assert (info.total_votes, info.quorum) == (nodes, (expected + 2) // 2)
         assert quorum == (expected + 2) // 2
         assert 1 + device >= quorum or nodes // 2 + device >= quorum
+
+
+def test_table_of_safe_votes_matches_warning() -> None:
+    """The page's rows are: safe, safe with a Lease, and unsafe. Check their rules and their examples."""
+
+    def row_by_rule(nodes: int, votes: int) -> int:
+        if votes >= nodes - 1 or (votes == 1 and nodes % 2 == 0):
+            return 0
+        if votes in (nodes - 2, 1) or (votes == 2 and nodes % 2 == 0):
+            return 1
+        return 2
+
+    for nodes in range(2, 17):
+        for votes in range(1, nodes + 2):
+            configured = ConfiguredVotes.of(
+                cmap_keys(ClusterConfig.of(nodes, device=DeviceConfig(votes=votes)))
+            )
+            warnings = [configured.split_brain_warning(refuses_minorities=lease) for lease in (False, True)]
+            assert row_by_rule(nodes, votes) == sum(map(bool, warnings)), (nodes, votes)
+
+    cells = re.findall(r"\| ((?:\d \+ \d(?:, )?)+) \|", TEXT)
+    rows = [{row_by_rule(int(pair[0]), int(pair[-1])) for pair in cell.split(", ")} for cell in cells]
+    assert rows == [{0}, {1}, {2}]
 
 
 def test_corosync_accepts_example_conf(start_daemon: StartDaemon) -> None:

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from harness.config import Config, Device
+from harness.config import Config, Device, Node
 from harness.host import ROOT
 
 EXAMPLE = ROOT / "examples" / "votequorum_client.py"
@@ -19,7 +19,8 @@ def test_page_includes_example_source():
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 def test_example_prints_the_documented_output(start_daemon, transport):
     """The example must print the documented output and unregister its device."""
-    node = start_daemon(Config(transport=transport, device=Device(votes=1)))
+    nodes = (Node(1), Node(2, "127.0.0.2"))
+    node = start_daemon(Config(nodes=nodes, transport=transport, device=Device(votes=None)))
     [documented] = re.findall(r"```console\n\$ [^\n]*\n(.*?)```", PAGE, re.DOTALL)
     result = node.run([sys.executable, str(EXAMPLE)])
     assert (result.returncode, result.stderr, result.stdout) == (0, "", documented)

@@ -190,7 +190,7 @@ class World(Corosync):
         self.terms = TERMS[device]
         self.longest = self.terms.quiet_period
         """The longest quiet period so far. We tell new members about it, because a real newcomer couldn't
-        know it, and docs/lock.md lists that case as unsupported."""
+        know it, and docs/run.md lists that case as unsupported."""
         self.members: list[Member] = []
         self.works: list[Work] = []
         self.healed = False

@@ -56,6 +56,8 @@ def test_documented_commands_run(cluster3: Cluster, tmp_path: Path) -> None:
         program.chmod(0o755)
     path = "PATH=" + shlex.quote(f"{tmp_path}:{Path(sys.executable).parent}") + ":$PATH"
     commands = re.findall(r"```sh\n(votequorum-ipc .*)\n", (ROOT / "docs" / "run.md").read_text())
+    # A first takeover takes too long for this test. tests/docs/test_lock.py runs an example with a lock.
+    commands = [command for command in commands if "--lock" not in command]
     printed = [cluster3[1].run(["sh", "-c", f"{path} {command}"], check=True).stdout for command in commands]
     assert printed == [
         "my-service --its-options\n",

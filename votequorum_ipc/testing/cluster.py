@@ -147,7 +147,7 @@ async def simulated_cluster(
         detection_delay: By default, nodes detect failures immediately. If this is True, they notice a crash,
             hang or partition only after the token and consensus timeouts, and keep reporting quorum until
             then. In addition, a client that connects during a membership change sees the old quorum state.
-        **options: Fields of `ClusterConfig`, such as `two_node=True` or `device=DeviceConfig(votes=1)`.
+        **options: Fields of `ClusterConfig`, such as `two_node=True` or `device=DeviceConfig()`.
 
     Raises:
         ConfigurationError: If corosync would reject this configuration at startup.
