@@ -14,11 +14,12 @@ import contextlib
 import contextvars
 import select
 import types
-from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Hashable, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Hashable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final, Self
 
-from .backend_protocol import INFINITY, Event, TaskGroup, wait_for_any_with_tasks
+from .backend_protocol import INFINITY, Event, TaskGroup
 from .borrowed import BorrowedModule
+from .polling import new_epoll
 
 if TYPE_CHECKING:
     import asyncio
@@ -26,6 +27,9 @@ if TYPE_CHECKING:
     from _typeshed import HasFileno
 else:
     asyncio = BorrowedModule("asyncio")
+
+_POLL_INTERVAL: Final = 0.02
+"""How often `wait_for_any` polls if the process is out of file descriptors, in seconds."""
 
 
 class _Scope:
@@ -53,11 +57,18 @@ class _Scope:
 
     def cancel(self) -> None:
         """Cancel the code inside this scope as soon as it yields to the event loop."""
-        if self._timer is not None:
-            self._timer.cancel()
-        self._timer = asyncio.get_running_loop().call_later(0, self._expire)
+        # A reader callback calls this in every turn of the loop, so it must not postpone the cancellation.
+        asyncio.get_running_loop().call_soon(self._expire)
 
     def _expire(self) -> None:
+        if self._task.cancelling() > self._cancelling:
+            # Someone else has just cancelled the task. Cancelling it again before it runs would erase the
+            # message by which anyio recognizes its own `CancelledError`.
+            self._timer = asyncio.get_running_loop().call_later(0, self._cancel_task)
+        else:
+            self._cancel_task()
+
+    def _cancel_task(self) -> None:
         if not self._expired:
             self._expired = True
             self._task.cancel()
@@ -119,6 +130,26 @@ class _Edges:
         if self._loop is not None and not self._loop.is_closed():
             self._loop.remove_reader(self._epoll.fileno())
         self._loop = None
+
+
+@contextlib.contextmanager
+def _on_activity(connections: Sequence[Any], callback: Callable[[], None]) -> Iterator[None]:
+    """Call `callback` when a connection may have news."""
+    loop = asyncio.get_running_loop()
+    with contextlib.ExitStack() as cleanup:
+        for connection in connections:
+            # Another task may consume the connection's epoll event before we see it.
+            cleanup.enter_context(connection._notify_on_activity(callback))
+        try:
+            # The loop allows only one reader per file descriptor, and `_Edges` may have registered one.
+            epoll = cleanup.enter_context(new_epoll())
+            for connection in connections:
+                epoll.register(connection.epoll, select.EPOLLIN)
+            loop.add_reader(epoll.fileno(), callback)
+            cleanup.callback(loop.remove_reader, epoll.fileno())
+        except OSError:
+            cleanup.callback(loop.call_later(_POLL_INTERVAL, callback).cancel)
+        yield
 
 
 _enclosing_shields: Final = contextvars.ContextVar[tuple[object, ...]]("enclosing_shields", default=())
@@ -232,7 +263,13 @@ class AsyncioBackend:
                 yield lambda function, *args: group.create_task(function(*args)), scope.cancel
 
     async def wait_for_any(self, connections: Sequence[Any], interrupt: Event | None) -> None:
-        await wait_for_any_with_tasks(self, connections, interrupt)
+        # Child tasks would delay a cancellation by several turns of the loop. And if a `TaskGroup` is
+        # cancelled while it exits, it can lose the caller's `CancelledError` or raise one of its own.
+        if interrupt is None:
+            interrupt = asyncio.Event()
+        while not interrupt.is_set() and not any(connection.has_news() for connection in connections):
+            with _Scope(INFINITY) as scope, _on_activity(connections, scope.cancel):
+                await interrupt.wait()
 
     def closing(self, file: Any) -> None:
         with contextlib.suppress(RuntimeError):

@@ -6,11 +6,9 @@ The rest of the library is written only once, as coroutines that do all their wa
 from __future__ import annotations
 
 import select
-from collections.abc import Awaitable, Callable, Coroutine, Hashable, Sequence
+from collections.abc import Callable, Coroutine, Hashable, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from typing import TYPE_CHECKING, Any, Final, Protocol, Self
-
-from .._util.exception_groups import collapse_exception_group
 
 if TYPE_CHECKING:
     from _typeshed import HasFileno
@@ -138,20 +136,3 @@ class Backend(Protocol):
 
     def closing(self, file: Any, /) -> None:
         """Notify the event loop that a file descriptor is about to be closed."""
-
-
-async def wait_for_any_with_tasks(
-    backend: Backend, connections: Sequence[Any], interrupt: Event | None
-) -> None:
-    """Implement `Backend.wait_for_any` with one task per connection."""
-
-    async def wait_then_cancel(wait: Callable[[], Awaitable[object]]) -> None:
-        await wait()
-        cancel()
-
-    with collapse_exception_group(alike=True):
-        async with backend.tasks() as (start, cancel):
-            for connection in connections:
-                start(wait_then_cancel, connection.wait_for_news)
-            if interrupt is not None:
-                start(wait_then_cancel, interrupt.wait)

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import select
-from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from .backend_protocol import Event, TaskGroup, wait_for_any_with_tasks
+from .._util.exception_groups import collapse_exception_group
+from .backend_protocol import Event, TaskGroup
 from .borrowed import BorrowedModule
 
 if TYPE_CHECKING:
@@ -81,7 +82,16 @@ class TrioBackend:
             yield nursery.start_soon, nursery.cancel_scope.cancel
 
     async def wait_for_any(self, connections: Sequence[Any], interrupt: Event | None) -> None:
-        await wait_for_any_with_tasks(self, connections, interrupt)
+        async def wait_then_cancel(wait: Callable[[], Awaitable[object]]) -> None:
+            await wait()
+            nursery.cancel_scope.cancel()
+
+        with collapse_exception_group(alike=True):
+            async with trio.open_nursery() as nursery:
+                for connection in connections:
+                    nursery.start_soon(wait_then_cancel, connection.wait_for_news)
+                if interrupt is not None:
+                    nursery.start_soon(wait_then_cancel, interrupt.wait)
 
     def closing(self, file: Any) -> None:
         with contextlib.suppress(RuntimeError):  # trio is not running, so no task is waiting

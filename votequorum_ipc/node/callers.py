@@ -29,6 +29,16 @@ def calling_task() -> Hashable:
     return task
 
 
+def cancellation_check() -> Callable[[], bool]:
+    """Return a function that reports whether asyncio has been asked to cancel the current task since now."""
+    backend = current()
+    if backend.name != "asyncio":
+        return lambda: False
+    task: Any = backend.current_task()
+    requests_before = task.cancelling()
+    return lambda: bool(task.cancelling() > requests_before)
+
+
 def records_caller(method: MethodT) -> MethodT:
     """Decorate an async method that uses `calling_task`. It still counts as async, so mocks are awaitable."""
 
@@ -47,6 +57,7 @@ def records_caller(method: MethodT) -> MethodT:
     if sys.version_info >= (3, 12):
         inspect.markcoroutinefunction(call)
     else:
+        # A `partial`, as in `ipc.connecting`, won't do: a mock with `autospec` would no longer get `self`.
         # This flag is all that `inspect` checks. The interpreter ignores it when it calls the function.
         call.__code__ = call.__code__.replace(co_flags=call.__code__.co_flags | inspect.CO_COROUTINE)
     return cast("MethodT", call)

@@ -17,18 +17,18 @@ import contextlib
 import math
 import os
 import threading
-from collections.abc import AsyncIterator, Collection, Coroutine, Hashable, Iterator
+from collections.abc import AsyncIterator, Callable, Collection, Coroutine, Hashable, Iterator
 from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING, Any, Final
 
 from .._runtime import backend
-from .._runtime.backend import current_time, shielded
+from .._runtime.backend import checkpoint, current_time, shielded
 from .._runtime.backend_protocol import Event
 from ..addresses import locate
 from ..errors import BadHandle, BeingDecided, Busy, CsError, InvalidParam, NotExist
 from ..ipc.connecting import PLAIN_WITH
 from ..types import Change, ClusterStatus, QuorumState, QuorumType, QuorumView, RingId
-from .callers import calling_task, records_caller
+from .callers import calling_task, cancellation_check, records_caller
 from .explain import why_not_quorate, why_undecided
 from .failover import FailoverTimes
 from .handover import Handover, Origin
@@ -84,6 +84,7 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         self._active_loop: Hashable = None
         self._iterating = False
         """Whether a task is waiting for the next view."""
+        self._is_iterator_cancelled: Callable[[], bool]
         self._wakeup: Event | None = None
         """An event that wakes the iterating task while it is waiting for a notification."""
 
@@ -170,6 +171,9 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
 
     async def _next_view(self, task: Hashable) -> QuorumView:
         with self._calling():
+            # Programs often cancel an asyncio task without awaiting it. It may still be closing a connection.
+            while self._iterating and self._is_iterator_cancelled():
+                await checkpoint()
             if self._iterating:
                 raise Busy("another task is already iterating over this watcher; use current() instead")
             self._views.iterate(task)
@@ -191,6 +195,7 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         view_before_call = views.latest
         relies_on_quorum = views.quorate_ring is not None
         try:
+            self._is_iterator_cancelled = cancellation_check()
             self._iterating = True
             while True:
                 if not self._has_unseen_view():
