@@ -7,6 +7,8 @@ import pytest
 from votequorum_ipc.check import check
 from votequorum_ipc.check.qdevice_keys import device_kind
 from votequorum_ipc.check.remedies import with_remedies
+from votequorum_ipc.check.report import Remedy
+from votequorum_ipc.cluster import ClusterConfig, DeviceConfig
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 
 from .configurations import conf
@@ -22,3 +24,11 @@ def test_suggests_that_qdevice_should_have_one_vote(net: tuple[str, ...], helps:
     ).cluster
     [bad] = with_remedies(check(config, device=device_kind(config)), seconds=5).bad
     assert ("set the quorum device's votes to 1" in [one.text for one in bad.remedies]) is helps
+
+
+@pytest.mark.parametrize(("nodes", "votes"), [(3, 1), pytest.param(5, 2, marks=pytest.mark.slow)])
+def test_unsafe_device_votes_get_a_remedy(nodes: int, votes: int) -> None:
+    """After a cold start, these clusters split with any device, because the nodes don't expect its votes."""
+    config = ClusterConfig.of(nodes, device=DeviceConfig(votes=votes))
+    [bad] = with_remedies(check(config), seconds=5, total_seconds=0).bad
+    assert bad.remedies[0] == Remedy(f"set expected_votes: {nodes + votes}", still_bad=())

@@ -99,6 +99,10 @@ def _common_changes(config: ClusterConfig) -> Iterator[tuple[str, ClusterConfig]
         one_vote = replace(config, device=replace(config.device, votes=1))
         if not startup_error(one_vote):
             yield "set the quorum device's votes to 1", one_vote
+    if config.device is not None and config.device.votes:
+        # A node that has just started doesn't expect the votes in `device.votes`, so its quorum is too low.
+        total = sum(node.votes for node in config.nodes) + config.device.votes
+        yield f"set expected_votes: {total}", replace(config, expected_votes=total)
     yield "remove expected_votes", replace(config, expected_votes=None)
     yield "set wait_for_all: 1", replace(config, wait_for_all=True)
     for feature in FEATURES:
