@@ -16,13 +16,14 @@ from typing import Final
 from .._util.printing import pluralize
 from ..cluster import ClusterConfig, ConfigurationError, Rules, effective_rules
 from ..cluster.config import PROVIDER
+from .caveats import caveat, device_assumption
 from .descriptions import describe_ignored, describe_rules, equivalent_sets_suffix, format_nodeids
 from .devices import DeviceKind
 from .failures import MAX_ORDERED_FAILURES, Failure, FailureAnalysis
 from .healthy_cluster import HealthyCluster
 from .known_scenarios import try_known_scenarios
 from .proofs import ruled_out
-from .properties import BUILT_IN, Property
+from .properties import BUILT_IN, SPLIT_BRAIN, Property
 from .report import (
     BUILT_IN_NAMES,
     COLD_START,
@@ -46,6 +47,10 @@ _KNOWN_SCENARIO_FAULTS: Final = 2
 
 _MAX_COLD_START_SETS: Final = 4
 """The maximum number of node sets listed in the cold start verdict."""
+
+# Limits for the second search, which looks for a counterexample without a caveat.
+_SECOND_SEARCH_STATES: Final = 5000
+_SECOND_SEARCH_SECONDS: Final = 5.0
 
 
 def check(
@@ -104,12 +109,19 @@ def check(
 
     verdicts = []
     for prop in all_properties:
-        verdicts.append(decided.get(prop.name) or _search_verdict(prop, search))
+        verdict = decided.get(prop.name) or _search_verdict(prop, search)
+        if verdict.caveat:
+            verdict = _verdict_without_caveat(prop, search, operator) or verdict
+        verdicts.append(verdict)
     if single_failure := _single_failure_verdict(config, [*fatal_sets, *isolations]):
         verdicts.append(single_failure)
     verdicts.append(_cold_start_verdict(config, cold_start, analysis))
     verdicts.append(_memory_verdict(cluster, analysis))
 
+    impossible = {verdict.name for verdict in verdicts if verdict.outcome is Reachability.CANNOT_HAPPEN}
+    assumption = device_assumption(
+        cluster, absent, survives=ONE_FAILURE in impossible, cannot_split=SPLIT_BRAIN.name in impossible
+    )
     return Report(
         config=config,
         rules=rules,
@@ -122,6 +134,7 @@ def check(
         verdicts=tuple(verdicts),
         effort=_effort(search),
         bounded=bounds.faults is not None,
+        assumption=assumption,
     )
 
 
@@ -189,7 +202,8 @@ def _search_verdict(prop: Property, search: Search) -> Verdict:
         detail = finding.detail
         if depends_on_message_order(config, story):
             detail += f"; {MESSAGE_ORDER_NOTE}"
-        return _verdict(prop, Reachability.HAPPENS, detail, (story,))
+        verdict = _verdict(prop, Reachability.HAPPENS, detail, (story,))
+        return replace(verdict, caveat=caveat(search.successors.cluster, story))
 
     faults = search.settled_faults
     omitted = search.successors.omissions(faults)
@@ -214,6 +228,20 @@ def _search_verdict(prop: Property, search: Search) -> Verdict:
             outcome = Reachability.NOT_WITHIN
         text = f"not found with up to {pluralize(faults, 'fault')} ({search.seen} states)"
     return _verdict(prop, outcome, text, omitted=omitted)
+
+
+def _verdict_without_caveat(prop: Property, first: Search, operator: bool) -> Verdict | None:
+    """Search again without the model's cautious choices. Return None if that doesn't remove the caveat."""
+    if first.stopped is Stopped.INTERRUPTED:
+        return None
+    bounds = replace(first.bounds, states=_SECOND_SEARCH_STATES)
+    if bounds.seconds is not None:
+        bounds = replace(bounds, seconds=min(bounds.seconds, _SECOND_SEARCH_SECONDS))
+    successors = Successors(first.successors.cluster, operator=operator, cautious=False)
+    verdict = _search_verdict(prop, Search(successors, [prop], bounds).run())
+    if verdict.outcome is Reachability.HAPPENS and not verdict.caveat:
+        return verdict
+    return None
 
 
 def _single_failure_verdict(config: ClusterConfig, failures: Sequence[Failure]) -> Verdict | None:
@@ -264,12 +292,13 @@ def _cold_start_verdict(
 
 def _memory_verdict(cluster: HealthyCluster, analysis: FailureAnalysis) -> Verdict:
     """Report whether quorum depends on the order or timing of failures, and not just on which nodes fail."""
-    meaning = "the outcome of several failures depends on their order or timing"
+    meaning = "the outcome of several node crashes depends on their order or timing"
     rules = cluster.rules
     node_count = len(cluster.nodeids)
     uses_history = rules.config.last_man_standing or rules.auto_tie_breaker or rules.two_node
     if node_count < 3 or not uses_history:
-        text = "quorum depends only on which votes are currently present"
+        # This says nothing about restarts: a node that has just started may expect fewer votes.
+        text = "in a running cluster, the same node crashes have the same result in any order"
         return Verdict(MEMORY, meaning, Reachability.CANNOT_HAPPEN, text, is_bad=False)
 
     omitted = []

@@ -10,6 +10,10 @@ corosync-qdevice 3.0.3.
 
 qnetd's lms algorithm only reconsiders a node's vote when that node's ring changes. This means that a small
 partition can keep the vote even after a larger partition has formed elsewhere and received the vote too.
+That takes three nodes, because lms refuses a node that starts alone while another partition has the vote.
+
+If `ffsplit` or `lms` has several choices, they are the outcomes of a race between the nodes' messages.
+tests/against_corosync/test_qnetd.py reproduces them with the real qnetd.
 """
 
 from __future__ import annotations
@@ -117,7 +121,7 @@ class DeviceModel:
         if self.kind is DeviceKind.LMS:
             yield from self._lms(groups, works, voted_for, old_groups)
         elif self.kind is DeviceKind.FFSPLIT and works:
-            yield from self._ffsplit(groups, voted_for)
+            yield from self._ffsplit(groups, voted_for, old_groups)
         elif self.kind is DeviceKind.EXCLUSIVE:
             yield frozenset()
             yield from map(frozenset, groups)
@@ -127,6 +131,25 @@ class DeviceModel:
             yield voted_for.intersection(chain.from_iterable(groups))
         else:
             yield frozenset()
+
+    def premature_choices(
+        self, groups: Groups, voted_for: frozenset[int], old_groups: Groups
+    ) -> Iterator[frozenset[int]]:
+        """Yield the extra choices of a working lms device that decides before all nodes have reported.
+
+        Before qnetd decides about a partition, it only waits for the previous ring mates of its members. The
+        other nodes may still appear in their old rings, so a partition that is forming can look too small.
+        """
+        if self.kind is not DeviceKind.LMS or set(chain(*groups)) != set(chain(*old_groups)):
+            return
+        (usual,) = self._lms(groups, True, voted_for, old_groups)
+        for group in groups:
+            if group in old_groups or usual.issuperset(group):
+                continue
+            stale = [old for old in old_groups if set(old).isdisjoint(group)]
+            reported = [tuple(set(new).difference(*stale)) for new in groups]
+            if winners := self._lms_winners((*stale, *reported)).intersection(group):
+                yield usual | winners
 
     def spontaneous_changes(
         self, groups: Groups, works: bool, voted_for: frozenset[int]
@@ -138,7 +161,9 @@ class DeviceModel:
         elif self.kind is DeviceKind.EXCLUSIVE:
             yield from self.choices(groups, works, voted_for)
 
-    def _ffsplit(self, groups: Groups, voted_for: frozenset[int]) -> Iterator[frozenset[int]]:
+    def _ffsplit(
+        self, groups: Groups, voted_for: frozenset[int], old_groups: Groups
+    ) -> Iterator[frozenset[int]]:
         # A partition needs at least half of the nodes to qualify. If two partitions qualify, the cluster has
         # split evenly and we need to break the tie.
         candidates = [group for group in groups if 2 * len(group) >= len(self.nodeids)]
@@ -146,6 +171,10 @@ class DeviceModel:
             yield frozenset()
             return
         if len(candidates) > 1 and self.keeps_active:
+            if not old_groups:
+                # The device has no clients yet, so the first half to connect becomes the active one.
+                yield from map(frozenset, candidates)
+                return
             active = [group for group in candidates if not voted_for.isdisjoint(group)]
             candidates = active or candidates
         if len(candidates) > 1:
@@ -173,13 +202,22 @@ class DeviceModel:
             yield retained | changed_nodes
             return
         if not old_groups:
-            # The device has no clients yet, so the first partition to connect gets the vote.
+            # The device has no clients yet, so the first partition to connect gets the vote. It loses the
+            # vote again if it reports its quorum after a better partition has connected and been refused.
             yield from map(frozenset, groups)
-        chosen = retained | (self._lms_winners(groups) & changed_nodes)
-        yield chosen
-        if just_started := chosen.difference(*old_groups):
-            # If other nodes already have the vote, the device may refuse to vote for a newly started node.
-            yield chosen - just_started
+            yield frozenset()
+            return
+
+        granted = self._lms_winners(groups) & changed_nodes
+        newcomers = granted.difference(*old_groups)
+        if not retained or not newcomers:
+            yield retained | granted
+            return
+        # qnetd refuses a newcomer while another partition has the vote. A node stops being a newcomer if it
+        # has to wait for the other members of its ring to report, which can't happen to a node that is alone.
+        yield retained | (granted - newcomers)
+        if not any(newcomers == set(group) for group in groups if len(group) == 1):
+            yield retained | granted
 
     def _lms_winners(self, groups: Groups) -> frozenset[int]:
         """Return the nodes that the lms algorithm votes for.

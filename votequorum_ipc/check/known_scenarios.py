@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from math import inf
 
 from ..cluster import Cluster, TieBreaker
+from ..cluster.cluster import usually_speaks_first
 from .devices import Groups
 from .events import Network
 from .healthy_cluster import HealthyCluster
@@ -28,13 +29,12 @@ class _Scenario:
     Attributes:
         splits: The partitions after each split.
         wait_for_windows: Whether the last_man_standing windows expire after each split.
-        first_sender: Which node is the first to send its state after a split, as an index into the first
-            partition. If None, we use the default order.
+        order_matters: Whether the result depends on which member of a ring sends its state first.
     """
 
     splits: tuple[Groups, ...]
     wait_for_windows: bool = False
-    first_sender: int | None = None
+    order_matters: bool = False
 
 
 def try_known_scenarios(
@@ -58,15 +58,13 @@ def try_known_scenarios(
         for groups in scenario.splits:
             if time.monotonic() > deadline:
                 return found
-            if scenario.first_sender is not None:
-                cluster.speaks_first[groups[0]] = scenario.first_sender % len(groups[0])
             cluster.partition(*groups)
             story.append(observe(cluster, Network(groups, heals=False)))
             before = Situation.told(healthy, story[-2])
             after = Situation.told(healthy, story[-1])
             for prop in remaining:
                 if detail := _evaluate(prop, before, after):
-                    if scenario.first_sender is not None:
+                    if scenario.order_matters:
                         detail += f"; {MESSAGE_ORDER_NOTE}"
                     found[prop.name] = (detail, tuple(story))
             if scenario.wait_for_windows:
@@ -110,5 +108,8 @@ def _scenarios(healthy: HealthyCluster) -> Iterator[_Scenario]:
         yield _Scenario((majority_split, (nodeids[:remaining], nodeids[remaining:])), wait_for_windows=True)
     if rules.wait_for_all:
         # When a node is isolated, it sets its wait_for_all_status flag. When it then joins a majority, the
-        # flag spreads to the other members.
-        yield _Scenario(((nodeids[:1], nodeids[1:]), majority_split), first_sender=1)
+        # flag spreads to the other members, provided that the node is the last to send its state.
+        members = nodeids[:majority]
+        last_sender = members[usually_speaks_first(members) - 1]
+        isolation = normalize([(last_sender,), set(nodeids) - {last_sender}])
+        yield _Scenario((isolation, majority_split), order_matters=True)

@@ -23,6 +23,7 @@ from ..cluster import (
     SetExpected,
     effective_rules,
 )
+from ..cluster.cluster import usually_speaks_first
 from ..cluster.messages import NodeFlags
 from ..cluster.snapshot import NO_TIMER, NodeSnapshot, Placed, Workbench
 
@@ -88,16 +89,18 @@ class PartitionCache:
     Args:
         config: The cluster's configuration.
         reduced: If True, leave out the parts of each node's state that cannot affect quorum.
+        any_order: If False, the members of a ring only send their state in corosync's usual order.
 
     Attributes:
         tick: Called frequently during long computations, so that a search can enforce its time limit.
     """
 
-    def __init__(self, config: ClusterConfig, *, reduced: bool = True) -> None:
+    def __init__(self, config: ClusterConfig, *, reduced: bool = True, any_order: bool = True) -> None:
         self.config = config
         self.rules = effective_rules(config)
         self.tick: Callable[[], None] = lambda: None
         self._reduced = reduced
+        self._any_order = any_order
         self._nodes: dict[tuple[int, tuple[int, ...], NodeSnapshot, int], Placed] = {}
         self._partitions: dict[tuple[Placed, ...], Partition] = {}
         self._rings: dict[tuple[tuple[Placed, ...], VotedFor], tuple[Partition, ...]] = {}
@@ -135,7 +138,8 @@ class PartitionCache:
                 yield self._with_timers(ring, timers)
             return
         members = tuple([node.nodeid for node in nodes])
-        for first_sender in range(len(members)):
+        first_senders = range(len(members)) if self._any_order else [usually_speaks_first(members)]
+        for first_sender in first_senders:
             self.tick()
             self._workbench.place(nodes)
             self._workbench.speaks_first = {members: first_sender}

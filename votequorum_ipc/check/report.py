@@ -82,6 +82,8 @@ class Verdict:
             `CANNOT_HAPPEN`.
         remedies: Configuration changes that have been shown to prevent the problem. `check` itself leaves
             this empty.
+        caveat: Why real daemons might not reproduce the counterexample, or "" if they can. With a caveat, the
+            outcome is still `HAPPENS`, but the `answer` is "possible".
     """
 
     name: str
@@ -92,10 +94,13 @@ class Verdict:
     stories: tuple[Story, ...] = ()
     not_looked_at: tuple[str, ...] = ()
     remedies: tuple[Remedy, ...] = ()
+    caveat: str = ""
 
     @property
     def answer(self) -> str:
         """The outcome as a short label. Informational properties use "yes" and "no"."""
+        if self.caveat:
+            return "possible"
         if not self.is_bad:
             if self.outcome is Reachability.HAPPENS:
                 return "yes"
@@ -193,6 +198,8 @@ class Report:
         verdicts: The result for each property.
         effort: Statistics about the search.
         bounded: Whether the caller limited the number of faults.
+        assumption: What the summary assumes about the quorum device, or "" if it holds for the configured
+            device without any assumption.
     """
 
     config: ClusterConfig
@@ -206,16 +213,19 @@ class Report:
     verdicts: tuple[Verdict, ...]
     effort: Effort
     bounded: bool = False
+    assumption: str = ""
 
     @property
     def summary(self) -> str:
         """The result in one line."""
         parts = [self._summarize_single_failures()]
+        if self.verdicts_on(SPLIT_BRAIN.name, Reachability.CANNOT_HAPPEN):
+            parts.append("split brain cannot happen")
+        if self.assumption:
+            parts[-1] += f" (assuming that {self.assumption})"
         for verdict in self.bad:
             if verdict.name != ONE_FAILURE:
                 parts.append(summarize_problem(verdict.name))
-        if self.verdicts_on(SPLIT_BRAIN.name, Reachability.CANNOT_HAPPEN):
-            parts.append("split brain cannot happen")
         if self.bad:
             return "; ".join(parts) + ": see below"
         if self.inconclusive:

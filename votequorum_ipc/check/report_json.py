@@ -22,6 +22,8 @@ All keys are always present. Values that do not apply are null.
 
   - `name`, `meaning`: the property's name and definition.
   - `outcome`: CANNOT_HAPPEN, HAPPENS, NOT_WITHIN (shown as "not found" in the report) or UNSETTLED.
+  - `caveat`: why real daemons might not reproduce the counterexample, or an empty string. If there is a
+    caveat, the report shows HAPPENS as "possible".
   - `text`: an explanation of the outcome.
   - `bad`: true if the property describes a problem, or false if it is informational.
   - `not_looked_at`: the cases that the search did not cover.
@@ -100,6 +102,7 @@ def verdict_json(verdict: Verdict) -> dict[str, Any]:
         "name": verdict.name,
         "meaning": verdict.meaning,
         "outcome": verdict.outcome.name,
+        "caveat": verdict.caveat,
         "text": verdict.text,
         "not_looked_at": list(verdict.not_looked_at),
         "bad": verdict.is_bad,

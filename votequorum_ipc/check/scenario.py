@@ -167,6 +167,16 @@ def depends_on_message_order(config: ClusterConfig, story: Story) -> bool:
     return False
 
 
+def occurs_in_usual_order(config: ClusterConfig, story: Story) -> bool:
+    """Return whether the scenario occurs if the nodes send their state in corosync's usual order."""
+    cluster = Cluster(config)
+    for step in story:
+        cluster = next(_possible_results(cluster, step))
+        if _quorate_nodes(cluster) != step.quorate:
+            return False
+    return True
+
+
 def collapse_starts(story: Story) -> Story:
     """Shorten a scenario for display.
 

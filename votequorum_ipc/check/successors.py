@@ -66,9 +66,12 @@ class Successors:
         operator: If True, assume that an operator might change the expected votes or cancel wait_for_all.
         reduce: If False, disable symmetry reduction and keep complete node states. Tests use this to verify
             that these two optimizations don't change the results.
+        cautious: If False, leave out unusual message orders and the device's premature decisions.
     """
 
-    def __init__(self, cluster: HealthyCluster, *, operator: bool = False, reduce: bool = True) -> None:
+    def __init__(
+        self, cluster: HealthyCluster, *, operator: bool = False, reduce: bool = True, cautious: bool = True
+    ) -> None:
         if operator and cluster.rules.tie_breaker is not TieBreaker.NONE:
             # When an operator runs a command, votequorum recalculates quorum even though the membership
             # hasn't changed, and the tie breaker logic looks at the previous membership. Reduced states don't
@@ -76,11 +79,14 @@ class Successors:
             reduce = False
         self.cluster = cluster
         self.device = cluster.device
-        self.partitions = PartitionCache(cluster.config, reduced=reduce)
+        self.cautious = cautious
+        self.partitions = PartitionCache(cluster.config, reduced=reduce, any_order=cautious)
         special_nodes = self.device.special_nodes if self.device else ()
-        self.symmetry = Symmetry(self.partitions, special_nodes=special_nodes, enabled=reduce)
-
         self._node_count = len(cluster.config.nodes)
+        # With a fixed message order, it matters which of two similar nodes fails.
+        is_symmetric = reduce and (cautious or self._node_count > MAX_SMALL_CLUSTER)
+        self.symmetry = Symmetry(self.partitions, special_nodes=special_nodes, enabled=is_symmetric)
+
         if self._node_count <= MAX_SMALL_CLUSTER:
             self.reach = Reach.ANY_NETWORK
             self._max_crashes = self._node_count
@@ -252,6 +258,7 @@ class _Transitions:
         self.groups: Groups = tuple([partition.members for partition in state.parts])
         self._cache = successors.partitions
         self._device = successors.device
+        self._cautious = successors.cautious
         self._windows_in_order = successors.windows_in_order
         nodes = chain.from_iterable(partition.nodes for partition in state.parts)
         self._nodes = {node.nodeid: node for node in nodes}
@@ -271,7 +278,9 @@ class _Transitions:
         if self._device is None:
             yield from self.regroup_with_vote(groups, None, works)
             return
-        choices = self._device.choices(groups, works, self.voted_for, self.groups)
+        choices = list(self._device.choices(groups, works, self.voted_for, self.groups))
+        if works and self._cautious:
+            choices.extend(self._device.premature_choices(groups, self.voted_for, self.groups))
         for voted_for in dict.fromkeys(choices):
             yield from self.regroup_with_vote(groups, voted_for, works)
 
