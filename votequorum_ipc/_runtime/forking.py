@@ -32,7 +32,8 @@ class _File(Protocol):
 
 
 _lock = threading.RLock()
-_pid = os.getpid()
+_forking: Final[dict[int, int]] = {}
+"""The parent's pid, for each thread that is in the middle of a fork."""
 _files: Final = weakref.WeakSet[_File]()
 _handlers: Final[list[Callable[[], None]]] = []
 
@@ -43,7 +44,7 @@ def delays_fork(function: Callable[P, T]) -> Callable[P, T]:
     @functools.wraps(function)
     def call(*args: P.args, **kwargs: P.kwargs) -> T:
         try:
-            _acquire()
+            _lock.acquire(timeout=_MAX_DELAY)
             return function(*args, **kwargs)
         finally:
             try:  # noqa: SIM105 - a signal handler could raise inside contextlib.suppress()
@@ -66,14 +67,25 @@ def call_in_child(handler: Callable[[], None]) -> None:
 
 def notice_fork() -> None:
     """If this process is a forked child that hasn't released what it inherited, do that now."""
-    if os.getpid() != _pid:
+    if _forking and _forking.get(threading.get_ident()) not in (None, os.getpid()):
         _start_child()
 
 
+def _before_fork() -> None:
+    _forking[threading.get_ident()] = os.getpid()
+    _lock.acquire(timeout=_MAX_DELAY)
+
+
+def _resume_parent() -> None:
+    _forking.pop(threading.get_ident(), None)
+    with contextlib.suppress(RuntimeError):  # the lock was never acquired
+        _lock.release()
+
+
 def _start_child() -> None:
-    global _lock, _pid
+    global _lock
     _lock = threading.RLock()
-    _pid = os.getpid()
+    _forking.clear()
     for handler in _handlers:
         handler()
     for file in list(_files):
@@ -81,13 +93,4 @@ def _start_child() -> None:
     _files.clear()
 
 
-def _acquire() -> None:
-    _lock.acquire(timeout=_MAX_DELAY)
-
-
-def _release() -> None:
-    with contextlib.suppress(RuntimeError):  # `_acquire` timed out
-        _lock.release()
-
-
-os.register_at_fork(before=_acquire, after_in_parent=_release, after_in_child=_start_child)
+os.register_at_fork(before=_before_fork, after_in_parent=_resume_parent, after_in_child=_start_child)
