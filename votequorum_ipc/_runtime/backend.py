@@ -104,23 +104,30 @@ def running_loops() -> tuple[str, ...]:
     trio comes first, because it can run inside asyncio in guest mode.
     """
     # An event loop can't be running unless its library has been imported. AttributeError means that another
-    # thread is still importing the library.
+    # thread is still importing the library. Every blocking call gets here, so we avoid the functions that
+    # report the absence of a loop with an exception.
     loops: tuple[str, ...] = ()
     trio = sys.modules.get("trio")
     if trio is not None:
         try:
-            trio.lowlevel.current_task()
-            loops += ("trio",)
+            if _in_trio_task(trio.lowlevel):
+                loops += ("trio",)
         except (AttributeError, RuntimeError):
             pass
     asyncio = sys.modules.get("asyncio")
     if asyncio is not None:
         try:
-            asyncio.get_running_loop()
-            loops += ("asyncio",)
-        except (AttributeError, RuntimeError):
+            if asyncio._get_running_loop() is not None:
+                loops += ("asyncio",)
+        except AttributeError:
             pass
     return loops
+
+
+def _in_trio_task(lowlevel: Any) -> object:
+    if hasattr(lowlevel, "in_trio_task"):
+        return lowlevel.in_trio_task()
+    return lowlevel.current_task()  # trio before 0.29 only has this function, which raises RuntimeError
 
 
 def current_time() -> float:
