@@ -6,6 +6,8 @@ imports only the one that is invoked. Shared options and helpers are in `common`
 
 from __future__ import annotations
 
+import atexit
+import gc
 import io
 import os
 import sys
@@ -24,6 +26,7 @@ def main() -> None:
     """Run the command and exit with its status."""
     _prepare_standard_streams()
     restore_signals()
+    atexit.register(gc.freeze)  # searching all modules for garbage at exit would only waste time
     for package in _REQUIRED_PACKAGES:
         if find_spec(package) is None:
             _abort(f"{package} is not installed; run: pip install 'votequorum-ipc[cli]'")
