@@ -63,7 +63,7 @@ def failing(cluster: SimulatedCluster, fault: Fault) -> Iterator[None]:
     def process(client: ServerConnection, message: bytes) -> None:
         assert fault.pattern is not None
         if fault.pattern in message:
-            client.respond(status(response_layout(service, message), CsErrorCode.NO_MEMORY))
+            client.respond(status(response_layout(service, message), CsErrorCode.LIBRARY))
         else:
             type(service).process(service, client, message)
 
