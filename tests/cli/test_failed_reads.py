@@ -16,11 +16,13 @@ from unittest import mock
 
 import pytest
 import trio
+from click.testing import CliRunner
 from prometheus_client import generate_latest
 
 from harness.waiting import DEADLINE
 from tests.exporter.scraping import Scrape, parsed, value
 from votequorum_ipc import Cmap, wire
+from votequorum_ipc.cli.app import app
 from votequorum_ipc.daemon.connection import ServerConnection
 from votequorum_ipc.daemon.service import Service, status
 from votequorum_ipc.errors import CsErrorCode
@@ -237,3 +239,14 @@ async def test_timeout_message_has_applied_limit(autojump_clock: trio.abc.Clock)
         cluster.pause(1)
         overview = await observer.read()
     assert f"within {overview.seconds['cfg']:.3g} s" in str(overview.errors["cfg"])
+
+
+@pytest.mark.parametrize("command", ["status --timeout 0.1", "check --running"])
+async def test_timeout_option_is_suggested_if_it_exists(command: str) -> None:
+    async with simulated_cluster(nodes=1) as cluster:
+        cluster.pause(1)
+        arguments = [*command.split(), "--address", cluster.address(1)]
+        with mock.patch("votequorum_ipc.cli.check.inputs.DEFAULT_TIMEOUT", 0.1):
+            result = await trio.to_thread.run_sync(CliRunner().invoke, app, arguments)
+    assert "did not respond within 0.1 s" in result.output
+    assert ("increase --timeout" in result.output) == ("--timeout" in command)

@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, TypeVar
 
+import click
+
 from ..._runtime.backend import move_on_after
 from ..._runtime.blocking_backend import run_blocking
 from ...errors import CsError, InvalidParam, Timeout
@@ -34,9 +36,13 @@ def run_without_loop(main: Coroutine[Any, Any, T], *, as_json: bool, timeout: fl
 async def _with_timeout(main: Coroutine[Any, Any, T], seconds: float) -> T:
     with move_on_after(seconds):
         return await main
+    advice = "Check its log"
+    context = click.get_current_context(silent=True)
+    if context is not None and "timeout" in context.params:
+        advice += ", or increase --timeout"
     raise Timeout(
         f"corosync did not respond within {seconds:g} s; it may be stopped, or waiting for other nodes or a "
-        "quorum device. Check its log, or increase --timeout"
+        f"quorum device. {advice}"
     )
 
 
