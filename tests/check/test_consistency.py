@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from dataclasses import replace
 from pathlib import Path
 
@@ -47,8 +48,28 @@ def test_exits_2_if_node_configs_differ(tmp_path: Path) -> None:
     good, bad = run("--together", *same), run("--together", *same, other)
     assert (good.exit_code, bad.exit_code) == (0, 2)
     assert "survives any single failure" in good.stdout
-    assert "the whole cluster stops" in bad.stdout
+    assert "node 4 is shut out" in bad.stdout
     assert bad.stdout.splitlines()[-1] == "exit status 2: the files differ in node 4, quorum"
+
+
+@pytest.mark.parametrize(
+    ("sizes", "totem", "ending"),
+    [
+        ((3, 3, 3, 4), (), "ignore it and keep running"),
+        ((3, 3, 3, 4), ("transport: udpu",), "ignore it and keep running"),
+        ((3, 3, 3, 4), ("block_unlisted_ips: no",), "ignore it and keep running"),
+        ((3, 3, 3, 5, 5), (), "ignore it and keep running"),
+        ((3, 3, 4, 4), (), "the whole cluster stops"),
+        ((3, 4, 4), (), "the whole cluster stops"),
+        ((3, 3, 3, 4), ("transport: udp",), "the whole cluster stops"),
+        ((3, 3, 3, 4), ("transport: udpu", "block_unlisted_ips: no"), "the whole cluster stops"),
+        ((3, 4), (), "if one of their members does list it, they cannot agree on a membership"),
+    ],
+)
+def test_consequence_of_unlisted_node(sizes: tuple[int, ...], totem: tuple[str, ...], ending: str) -> None:
+    """Each file lists nodes 1 to N, for one of the sizes."""
+    files = {str(at): parse_corosync_conf(with_totem(conf(size), *totem)) for at, size in enumerate(sizes)}
+    assert differences(files)[0].consequence.endswith(ending)
 
 
 def test_secauth_is_same_as_aes256_with_sha256() -> None:
@@ -93,3 +114,47 @@ def test_cluster_never_stabilizes_if_nodelists_differ(
         real[nodeid].config = everybody
     real.start()
     assert real.quorate()
+
+
+@pytest.mark.thorough
+@pytest.mark.timeout(240)
+@pytest.mark.parametrize(
+    "totem",
+    [
+        {"transport": "knet"},
+        {"transport": "knet", "block_unlisted_ips": "no"},
+        {"transport": "udpu"},
+        {"transport": "udpu", "block_unlisted_ips": "no"},
+        {"transport": "udp"},
+    ],
+    ids=lambda totem: " ".join(totem.values()),
+)
+def test_removed_node_has_the_stated_consequence(
+    totem: dict[str, str], start_cluster: StartCluster, tmp_path: Path
+) -> None:
+    """Node 3 was removed from the files of the other nodes, and starts with its old file."""
+    real = start_cluster(Config(nodes=tuple(map(Node, (1, 2, 3))), totem=totem))
+    everybody = real[1].config
+    real.discard()
+    for nodeid in (1, 2):
+        real[nodeid].config = replace(everybody, nodes=everybody.nodes[:2])
+        real[nodeid].start()
+    real.wait_agreed()
+    before = len(real[1].log_text())
+    real[3].start()
+
+    def is_disturbed() -> bool:
+        log = real[1].log_text()[before:]
+        return log.count("A new membership") > 2 or log.count("Token has not been received") > 2
+
+    files = {str(nodeid): parse_corosync_conf(real[nodeid].config.render(tmp_path)) for nodeid in (1, 2, 3)}
+    if "the whole cluster stops" in differences(files)[0].consequence:
+        eventually(is_disturbed, otherwise=real.describe)
+    else:
+        # Nothing marks the moment when a node has been ignored, so we watch for ten token timeouts.
+        time.sleep(8)
+        assert not is_disturbed()
+        assert [status.members for status in real.statuses().values() if status] == [(1, 2), (1, 2), (3,)]
+    for nodeid in (1, 2):
+        real[nodeid].config = everybody
+    real.restart()

@@ -8,7 +8,7 @@ of corosync 3.1.7, and on tests with real clusters.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import chain
 from typing import Final
@@ -26,12 +26,17 @@ _CONSEQUENCES: Final = {
         "nodes with different values cannot communicate on this link"
     ),
     r"totem\.cluster_name": (
-        "a quorum device treats the nodes as separate clusters; "
-        "if the transport is udp, the nodes also cannot communicate"
+        "corosync-qnetd treats the nodes as separate clusters; "
+        "with the udp transport and no mcastaddr, the nodes also cannot communicate"
     ),
-    r"totem\.config_version": "a node exits if it joins a cluster that has a higher config_version",
+    r"totem\.config_version": (
+        "a node exits if it joins a cluster that has a higher config_version, unless its own is 0 or unset"
+    ),
     r"totem\.(token\w*|consensus|join|merge|hold|downcheck|fail_recv_const)": (
         "the nodes detect failures at different times, and may not agree on a membership"
+    ),
+    r"quorum\.device\.(timeout|sync_timeout|net\..*|heuristics\..*)": (
+        "the quorum device runs with different settings on these nodes"
     ),
     r"quorum\.(?!expected_votes$).*": (
         "the nodes apply different quorum rules; according to votequorum(5), the result is unpredictable"
@@ -85,12 +90,7 @@ def _compare_nodes(files: Mapping[str, CorosyncConf]) -> Iterator[Difference]:
         presence = {}
         for name, nodes in node_lists.items():
             presence[name] = "listed" if nodeid in nodes else "missing"
-        yield Difference(
-            f"node {nodeid}",
-            presence,
-            f"as long as node {nodeid} is running, the nodes cannot agree on a membership, "
-            "so the whole cluster stops",
-        )
+        yield Difference(f"node {nodeid}", presence, _unlisted_node_consequence(nodeid, files.values()))
     for nodeid in nodeids:
         votes = {}
         addresses = {}
@@ -116,9 +116,39 @@ def _compare_nodes(files: Mapping[str, CorosyncConf]) -> Iterator[Difference]:
     yield Difference(
         "quorum",
         quorums,
-        "the nodes use the highest value while they are connected, "
-        "but after a split, two partitions may use different values and both be quorate",
+        "each partition uses the highest value among its nodes, "
+        "so two partitions are quorate at the same time if each has enough votes for its own value",
     )
+
+
+def _unlisted_node_consequence(nodeid: int, files: Collection[CorosyncConf]) -> str:
+    """Describe what happens if a node runs although some files don't list it."""
+    listing = [conf for conf in files if nodeid in conf.cluster.nodeids]
+    others = [conf for conf in files if nodeid not in conf.cluster.nodeids]
+    stops = (
+        f"as long as node {nodeid} is running, the nodes cannot agree on a membership, "
+        "so the whole cluster stops"
+    )
+    if not all(map(_ignores_unlisted_nodes, others)):
+        return stops
+
+    # We aren't told which file belongs to which node. But every file lists its own node, so a node that is
+    # in none of the other files must own one of the files that list this node.
+    nodeids = set(chain.from_iterable(conf.cluster.nodeids for conf in files))
+    strangers = nodeids.difference(*(conf.cluster.nodeids for conf in others))
+    if len(listing) > len(strangers):
+        return stops
+    shut_out = f"node {nodeid} is shut out: the nodes that don't list it ignore it and keep running"
+    if len(files) >= len(nodeids):
+        return shut_out
+    return f"{shut_out}; but if one of their members does list it, they cannot agree on a membership"
+
+
+def _ignores_unlisted_nodes(conf: CorosyncConf) -> bool:
+    settings = effective_settings(conf)
+    if settings["totem.transport"] == "udpu":
+        return settings["totem.block_unlisted_ips"] == "yes"
+    return settings["totem.transport"] == "knet"
 
 
 def _setting_differences(files: Mapping[str, CorosyncConf]) -> Iterator[Difference]:
