@@ -239,3 +239,29 @@ def test_plan_is_incomplete_if_config_key_is_unknown(tmp_path):
     assert lines[1] == "not checked: totem.future"
     shown = json.loads(run_from(tmp_path, conf(3), new, "--json").stdout)
     assert (shown["steps"], shown["not_checked"], shown["exit_code"]) == ([], ["totem.future"], 3)
+
+
+@pytest.mark.parametrize(
+    ("new", "warning", "status"),
+    [
+        (
+            THREE.replace("ring0_addr", "ring1_addr"),
+            "first check whether each node that has no ring0_addr",
+            0,
+        ),
+        (with_totem(THREE, "secauth: on"), "first check the key file /etc/corosync/authkey", 0),
+        (THREE + "uidgid {\nuid: hacluster\n}\n", "first check whether these users and groups exist", 0),
+        (named(conf(5)).replace("10.0.0.5", "10.0.0.4"), "node node5 can never join", 2),
+        (named(conf(3, "device {", "model: net", "net {", "host: q", "}", "}")), "corosync-qdevice would", 2),
+    ],
+)
+def test_warns_if_new_file_might_not_start(new, warning, status, tmp_path):
+    """A reload succeeds with each of these files."""
+    result = run_from(tmp_path, THREE, new)
+    assert [line for line in result.stdout.splitlines() if line.startswith("warning: ") and warning in line]
+    assert result.exit_code == status
+
+
+def test_unchanged_requirement_causes_no_warning(tmp_path):
+    old = with_totem(THREE, "secauth: on")
+    assert "warning" not in run_from(tmp_path, old, with_totem(old, "token: 5000")).stdout

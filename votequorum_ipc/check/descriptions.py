@@ -148,6 +148,16 @@ def format_nodeids(nodeids: Sequence[int]) -> str:
     return " ".join(parts)
 
 
+def name_nodes(nodeids: Sequence[int]) -> str:
+    """Return a phrase such as "node 1" or "nodes 1, 2 and 5"."""
+    if len(nodeids) == 1:
+        return f"node {nodeids[0]}"
+    *leading, last = format_nodeids(nodeids).split()
+    if not leading:
+        return f"nodes {last}"
+    return f"nodes {', '.join(leading)} and {last}"
+
+
 def equivalent_sets_suffix(count: int) -> str:
     """Return a suffix such as " (and 2 equivalent sets)", to be appended to a set of nodes.
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from .descriptions import format_nodeids
+from .descriptions import format_nodeids, name_nodes
 
 Group = tuple[int, ...]
 
@@ -22,8 +22,8 @@ class _NodesEvent(Event):
 class Crash(_NodesEvent):
     def __str__(self) -> str:
         if len(self.nodeids) == 1:
-            return f"{_name_nodes(self.nodeids)} crashes"
-        return f"{_name_nodes(self.nodeids)} crash simultaneously"
+            return f"{name_nodes(self.nodeids)} crashes"
+        return f"{name_nodes(self.nodeids)} crash simultaneously"
 
 
 class PowerCut(Event):
@@ -33,7 +33,7 @@ class PowerCut(Event):
 
 class Leave(_NodesEvent):
     def __str__(self) -> str:
-        return f"{_name_nodes(self.nodeids)} is shut down cleanly"
+        return f"{name_nodes(self.nodeids)} is shut down cleanly"
 
 
 @dataclass(frozen=True)
@@ -50,7 +50,7 @@ class Start(Event):
 
     def __str__(self) -> str:
         if self.others:
-            return f"node {self.nodeid} starts and joins {_name_nodes(self.others)}"
+            return f"node {self.nodeid} starts and joins {name_nodes(self.others)}"
         return f"node {self.nodeid} starts but cannot reach any other node"
 
 
@@ -75,13 +75,13 @@ class Network(Event):
 
 class Window(_NodesEvent):
     def __str__(self) -> str:
-        return f"the last_man_standing window expires on {_name_nodes(self.nodeids)}"
+        return f"the last_man_standing window expires on {name_nodes(self.nodeids)}"
 
 
 class Votes(_NodesEvent):
     def __str__(self) -> str:
         if self.nodeids:
-            return f"the device now votes for {_name_nodes(self.nodeids)}"
+            return f"the device now votes for {name_nodes(self.nodeids)}"
         return "the device stops voting"
 
 
@@ -93,13 +93,13 @@ class DeviceFails(Event):
 class DeviceReturns(_NodesEvent):
     def __str__(self) -> str:
         if self.nodeids:
-            return f"the quorum device recovers and votes for {_name_nodes(self.nodeids)}"
+            return f"the quorum device recovers and votes for {name_nodes(self.nodeids)}"
         return "the quorum device recovers"
 
 
 class CancelWaitForAll(_NodesEvent):
     def __str__(self) -> str:
-        return f"the operator cancels wait_for_all on {_name_nodes(self.nodeids)}"
+        return f"the operator cancels wait_for_all on {name_nodes(self.nodeids)}"
 
 
 @dataclass(frozen=True)
@@ -116,13 +116,3 @@ class ExpectedVotes(Event):
 
     def __str__(self) -> str:
         return f"the operator sets expected votes to {self.expected_votes} on node {self.nodeid}"
-
-
-def _name_nodes(nodeids: Group) -> str:
-    """Return a phrase such as "node 1" or "nodes 1, 2 and 5"."""
-    if len(nodeids) == 1:
-        return f"node {nodeids[0]}"
-    *leading, last = format_nodeids(nodeids).split()
-    if not leading:
-        return f"nodes {last}"
-    return f"nodes {', '.join(leading)} and {last}"

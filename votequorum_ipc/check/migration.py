@@ -30,7 +30,7 @@ from .devices import DeviceKind
 from .failures import FailureAnalysis
 from .healthy_cluster import HealthyCluster
 from .link_changes import LinkChanges, moved_links
-from .qdevice_keys import device_kind
+from .qdevice_keys import device_kind, startup_error
 from .settings import Method, differing_keys, effective_settings, link_numbers, method_for
 
 NO_QUORUM: Final = -1
@@ -78,6 +78,22 @@ class Plan:
     @property
     def keeps_quorum(self) -> bool:
         return all(step.is_quorate for step in self.steps)
+
+
+def restart_warnings(old: CorosyncConf, new: CorosyncConf) -> list[str]:
+    """Return the reasons why the daemons might not start with `new`, or why it may not do what it says.
+
+    A reload checks less than a start does, so such a problem can stay hidden until the next reboot. We leave
+    out anything that also applies to `old`, which the cluster is running with.
+    """
+    warnings = [warning for warning in new.warnings if warning not in old.warnings]
+    error = startup_error(new.cluster)
+    if error and error != startup_error(old.cluster):
+        warnings.append(f"corosync-qdevice would fail to start with the new file: {error}")
+    for requirement in new.not_looked_at:
+        if requirement not in old.not_looked_at:
+            warnings.append(f"corosync might not start again with the new file; first check {requirement}")
+    return warnings
 
 
 def plan_migration(old: CorosyncConf, new: CorosyncConf) -> Plan:

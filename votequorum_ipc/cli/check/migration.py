@@ -8,7 +8,8 @@ from pathlib import Path
 import click
 
 from ...check import Report
-from ...check.migration import Plan, Step, plan_migration
+from ...check.descriptions import name_nodes
+from ...check.migration import Plan, Step, plan_migration, restart_warnings
 from ...check.report import BUILT_IN_NAMES, EXIT_INCONCLUSIVE, EXIT_OK, EXIT_PROBLEM
 from ..common import print_json, printable
 from .inputs import load_property, read_file
@@ -27,7 +28,12 @@ def report_migration(old_file: Path, options: Options) -> int:
 
     plan = plan_migration(old.conf, new.conf)
     old_report, new_report = check_all([old, new], properties, options, find_remedies=False)
+    warnings = restart_warnings(old.conf, new.conf)
     status, reason = _exit_status(plan, old_report, new_report, options.accepted)
+    locked_out = sorted(set(new.conf.absent).difference(old.conf.absent))
+    if locked_out and status != EXIT_PROBLEM:
+        status = EXIT_PROBLEM
+        reason = f"{name_nodes(locked_out)} cannot join the cluster with the new file"
     summary = new_report.summary.replace("see below", "run check on it for details")
     if options.as_json:
         print_json(
@@ -35,6 +41,7 @@ def report_migration(old_file: Path, options: Options) -> int:
                 "keeps_quorum": plan.keeps_quorum,
                 "steps": list(map(_step_json, plan.steps)),
                 "not_checked": list(plan.not_checked),
+                "warnings": warnings,
                 "summary": summary,
                 "exit_code": status,
                 "reason": reason,
@@ -48,6 +55,8 @@ def report_migration(old_file: Path, options: Options) -> int:
         click.echo(f"      {step.state}")
     for key in plan.not_checked:
         click.echo(f"not checked: {printable(key)}")
+    for warning in warnings:
+        click.echo(f"warning: {printable(warning)}")
     click.echo(f"new configuration: {summary}")
     print_exit_reason(status, reason)
     return status
