@@ -9,6 +9,9 @@ messages from the old ring that one of them has, and skip the rest. Then the ser
 the new ring to its clients, and votequorum decides quorum. Only after that are client requests processed
 again.
 
+A node starts out expecting only the nodes' votes, as it does if corosync.conf sets the device's votes. It
+raises its expected votes as it sees other nodes, so a minority can be quorate after a cold start.
+
 The token is parked while a healthy ring is idle, so that long quiet periods are cheap to simulate.
 """
 
@@ -20,7 +23,7 @@ import random
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, Protocol
 
-from votequorum_ipc.types import RingId
+from votequorum_ipc.types import InfoFlags, NodeInfo, NodeState, RingId
 
 TOKEN: Final = 3.65
 CONSENSUS: Final = 3.8
@@ -44,7 +47,7 @@ class Client(Protocol):
 
     def ring(self, ring: RingId) -> None: ...
 
-    def decision(self, ring: RingId, quorate: bool) -> None: ...
+    def decision(self, ring: RingId, info: NodeInfo) -> None: ...
 
     def deliver(self, node: int, message: Any) -> None: ...
 
@@ -94,7 +97,9 @@ class Daemon:
         """Messages from corosync's own services, to be multicast when the token arrives."""
         self.requests: list[Any] = []
         """Messages from clients. These also have to wait until the services have synchronized."""
-        self.quorate = False
+        self.expected_votes = 0
+        self.info = NodeInfo(self.node + 1, NodeState.MEMBER, 1, 0, 0, 0, 0, InfoFlags(0), 0, "")
+        """The last quorum decision, as `getinfo` reports it."""
         self.kept: list[tuple[Callable[..., None], tuple[Any, ...]]] = []
         """The events that arrived while this node was frozen."""
 
@@ -106,7 +111,7 @@ class Daemon:
 class Corosync:
     """A whole cluster: the nodes, the network, and an optional quorum device."""
 
-    def __init__(self, seed: int, nodes: int, *, device: bool = False) -> None:
+    def __init__(self, seed: int, nodes: int, *, device: int = 0) -> None:
         self.random = random.Random(seed)
         self.now = 0.0
         self.trace: list[str] = []
@@ -118,6 +123,9 @@ class Corosync:
         self.mute = [False] * nodes
         """For each node, whether its multicasts are dropped. The token still gets through."""
         self.device = device
+        """The device's votes, or 0 if there is no device."""
+        self.device_prefers_large = True
+        """Whether the device votes for the largest ring. If not, it stays with its voters, like a lease."""
         self.device_hears = [True] * nodes
         self.device_patience = self.random.choice((1.5, 8.6))
         """How long the device waits for a silent node before it votes for another partition, in seconds."""
@@ -348,7 +356,7 @@ class Corosync:
             if message.node == daemon.node and message.life == daemon.life and daemon.ring is not None:
                 daemon.clients.append(message.client)
                 message.client.ring(daemon.ring.id)
-                message.client.decision(daemon.ring.id, daemon.quorate)
+                message.client.decision(daemon.ring.id, daemon.info)
         else:
             for client in daemon.clients:
                 client.deliver(sender, message)
@@ -454,7 +462,7 @@ class Corosync:
             self.after(0, self._ask_device, daemon, daemon.life, ring, self.now)
         else:
             daemon.synchronises = False
-            self._decide(daemon, ring)
+            self._decide(daemon, ring, is_new_ring=True)
 
     def _ask_device(self, daemon: Daemon, life: int, ring: Ring, since: float) -> None:
         """Make votequorum wait until the device has voted on the new ring."""
@@ -467,11 +475,25 @@ class Corosync:
         else:
             daemon.own.append("votequorum")
 
-    def _decide(self, daemon: Daemon, ring: Ring) -> None:
-        votes = len(ring.members) + (self.device and daemon.device_vote)
-        daemon.quorate = 2 * votes > len(self.daemons) + self.device
-        for client in daemon.clients:
-            client.decision(ring.id, daemon.quorate)
+    def _decide(self, daemon: Daemon, ring: Ring, *, is_new_ring: bool) -> None:
+        was_quorate = daemon.info.quorate
+        expected = max(daemon.expected_votes, len(self.daemons), len(ring.members) + self.device)
+        daemon.expected_votes = expected
+        quorum = expected // 2 + 1
+        votes = len(ring.members)
+        flags = InfoFlags(0)
+        if daemon.device_vote:
+            votes += self.device
+            flags |= InfoFlags.QDEVICE_CAST_VOTE
+        if votes >= quorum:
+            flags |= InfoFlags.QUORATE
+        daemon.info = NodeInfo(
+            daemon.node + 1, NodeState.MEMBER, 1, expected, expected, votes, quorum, flags, self.device, ""
+        )
+        # Within a ring, the quorum service only reports that quorum was gained or lost.
+        if is_new_ring or daemon.info.quorate != was_quorate:
+            for client in daemon.clients:
+                client.decision(ring.id, daemon.info)
 
     # --- the device ---
 
@@ -488,9 +510,12 @@ class Corosync:
             self._device_saw[daemon.node] = self.now
             if daemon.ring is not None and daemon.gathers_since is None:
                 rings.setdefault(daemon.ring.id, []).append(daemon.node)
-        best = max(
-            rings, key=lambda ring: (len(rings[ring]), len(self._voters & {*rings[ring]}), ring), default=None
-        )
+
+        def rank(ring: RingId) -> tuple[int, int, RingId]:
+            size = len(rings[ring]) if self.device_prefers_large else 0
+            return size, len(self._voters & {*rings[ring]}), ring
+
+        best = max(rings, key=rank, default=None)
         if best is not None and best != self._voted:
             for node in self._voters - {*rings[best]}:
                 silent = self.now - self._device_saw[node] > self.device_patience
@@ -514,7 +539,7 @@ class Corosync:
         if casts != daemon.device_vote:
             daemon.device_vote = casts
             if daemon.ring is not None and daemon.gathers_since is None and not daemon.synchronises:
-                self._decide(daemon, daemon.ring)
+                self._decide(daemon, daemon.ring, is_new_ring=False)
 
 
 class _Join:

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from typing import Any, Final
 from unittest import mock
 
+from votequorum_ipc.running import settings
 from votequorum_ipc.running.rules import Contender, Message, MessageKind, Terms, _Echo
 
 from . import histories
@@ -126,6 +127,10 @@ def frozen_corosync_trusted_on_join() -> contextlib.AbstractContextManager[Any]:
     return mock.patch.object(Contender, "_handle_stopped", patched)
 
 
+def quorate_minority_trusted() -> contextlib.AbstractContextManager[Any]:
+    return mock.patch.object(settings, "_outvotes_the_rest", return_value=True)
+
+
 def no_supervisor() -> contextlib.AbstractContextManager[Any]:
     original = World._guard
 
@@ -183,6 +188,7 @@ DEFECTS: Final[dict[str, tuple[Defect, Callable[[ScenarioContext], None]]]] = {
         frozen_corosync_trusted_on_join,
         histories.started_while_frozen,
     ),
+    "a quorate minority is trusted": (quorate_minority_trusted, histories.cold_start),
     "the command has no supervisor": (no_supervisor, histories.frozen_run),
 }
 """Maps each defect's name to its context manager and the scenario that exposes it most quickly."""

@@ -4,7 +4,8 @@ Each seed produces one history. Half of the histories start with one of the `SCE
 break a simpler protocol) and continue with random faults. The rest consist only of random faults. At the end,
 we repair everything and check that some member runs the command.
 
-The members use the real `votequorum_ipc.running.rules`. The cluster around them is modeled in `corosync.py`.
+The members use the real `rules` and `settings` of `votequorum_ipc.running`. The cluster around them is
+modeled in `corosync.py`.
 """
 
 from __future__ import annotations
@@ -16,7 +17,8 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from votequorum_ipc.running.rules import HEARTBEAT, Contender, Message, MessageKind, Terms, _PeerTerms
-from votequorum_ipc.types import RingId
+from votequorum_ipc.running.settings import unsafe_reason
+from votequorum_ipc.types import NodeInfo, RingId
 
 from .corosync import DEVICE_KEEPS, Corosync
 
@@ -62,10 +64,13 @@ class Member:
     def ring(self, ring: RingId) -> None:
         self._tell(self._from_cpg, 0.001, self.contender.on_ring, ring)
 
-    def decision(self, ring: RingId, quorate: bool) -> None:
-        self._tell(
-            self._from_quorum, self.world.random.random() * 0.01, self.contender.on_quorum, ring, quorate
-        )
+    def decision(self, ring: RingId, info: NodeInfo) -> None:
+        self._tell(self._from_quorum, self.world.random.random() * 0.01, self._on_decision, ring, info)
+
+    def _on_decision(self, ring: RingId, info: NodeInfo, now: float) -> None:
+        self.contender.on_quorum(ring, info.quorate, now)
+        if info.quorum:  # A node that has just started has not decided anything yet.
+            self.contender.set_unsafe(unsafe_reason(info, self.world.nodelist))
 
     def deliver(self, node: int, message: Message) -> None:
         self._tell(self._from_cpg, 0.001, self.contender.on_message, message, node)
@@ -185,9 +190,10 @@ class Member:
 class World(Corosync):
     """The cluster and the lock's members. Records a violation if two commands ever run simultaneously."""
 
-    def __init__(self, seed: int, nodes: int, *, device: bool = False) -> None:
+    def __init__(self, seed: int, nodes: int, *, device: int = 0) -> None:
         super().__init__(seed, nodes, device=device)
-        self.terms = TERMS[device]
+        self.nodelist = {f"nodelist.node.{node}.nodeid": node + 1 for node in range(nodes)}
+        self.terms = TERMS[device > 0]
         self.longest = self.terms.quiet_period
         """The longest quiet period so far. We tell new members about it, because a real newcomer couldn't
         know it, and docs/run.md lists that case as unsupported."""
@@ -490,6 +496,24 @@ def started_while_frozen(context: ScenarioContext) -> None:
     context.later(45, context.world.member, context.node)
 
 
+def cold_start(context: ScenarioContext) -> None:
+    """After a power failure, a minority starts first and keeps the device's vote. The rest starts apart."""
+    world = context.world
+    nodes = [context.node, *context.others]
+    for node in nodes:
+        world.kill(node)
+        world.member_if_none(node)
+    size = context.random.randint(1, len(nodes) // 2)
+    minority, rest = nodes[:size], nodes[size:]
+    world.connect(minority, rest)
+    world.device_prefers_large = False
+    for node in minority:
+        context.later(1, world.start, node)
+    for node in rest:
+        world.device_hears[node] = False
+        context.later(20, world.start, node)
+
+
 SCENARIOS: Final = (
     frozen_corosync,
     thawed_for_a_moment,
@@ -511,9 +535,26 @@ SCENARIOS: Final = (
     alone_with_the_device,
     both_frozen,
     started_while_frozen,
+    cold_start,
 )
 WITH_DEVICE: Final = (alone_with_the_device, both_frozen, started_while_frozen)
 """The situations that need two nodes and a quorum device."""
+SPLITTING_VOTES: Final = ((3, 1), (4, 2), (5, 1), (5, 2), (5, 3))
+"""The numbers of nodes and device votes that let two partitions be quorate after a cold start."""
+
+
+def _split(world: World) -> None:
+    nodes = range(len(world.daemons))
+    side = {*world.random.sample(nodes, world.random.randint(1, len(nodes) - 1))}
+    world.connect(side, {*nodes} - side)
+
+
+def _power_failure(world: World, seconds: float) -> None:
+    """Restart all nodes in random order within `seconds`, while the network is partitioned."""
+    _split(world)
+    for node in range(len(world.daemons)):
+        world.kill(node)
+        world.after(world.random.random() * seconds, world.unless_healed, world.start, node)
 
 
 def _fault(world: World) -> None:
@@ -526,10 +567,6 @@ def _fault(world: World) -> None:
     seconds = chance.choice((0.3, 1, 3, 5, 9, 12, 20, 30)) * chance.uniform(0.7, 1.3)
     soon = 0.1 if chance.random() < 0.5 else seconds
     others = [other for other in nodes if other != node]
-
-    def split() -> None:
-        side = {*chance.sample(nodes, chance.randint(1, len(nodes) - 1))}
-        world.connect(side, {*nodes} - side)
 
     def freeze_corosync() -> None:
         world.freeze(node)
@@ -559,7 +596,7 @@ def _fault(world: World) -> None:
         world.device_hears[node] = not world.device_hears[node]
 
     faults: list[tuple[Callable[[], None], int]] = [
-        (split, 16),
+        (lambda: _split(world), 16),
         (lambda: world.connect({node}, {*others}), 6),
         (world.heal, 10),
         (lambda: world.deafen(node, [chance.choice(others)]), 5),
@@ -571,7 +608,8 @@ def _fault(world: World) -> None:
         (finish_run, 8),
         (mute, 5),
         (lambda: world.member(node) if len(here) < 2 else None, 3),
-        (lose_device, 6 * world.device),
+        (lose_device, 6 if world.device else 0),
+        (lambda: _power_failure(world, seconds), 6 if world.device else 0),
     ]
     chance.choices([fault for fault, _ in faults], [weight for _, weight in faults])[0]()
 
@@ -589,20 +627,29 @@ class Outcome:
     trace: list[str]
 
 
+def _choose_world(
+    seed: int, chance: random.Random, scenario: Callable[[ScenarioContext], None] | None
+) -> World:
+    nodes, device = chance.choice(((3, 0), (3, 0), (3, 0), (4, 0), (5, 0), (2, 1), (4, 1)))
+    if scenario in WITH_DEVICE:
+        nodes, device = 2, 1
+    elif scenario is cold_start or (scenario is None and chance.random() < 0.3):
+        nodes, device = chance.choice((*SPLITTING_VOTES, (3, 2), (4, 3)))
+    world = World(seed, nodes, device=device)
+    if scenario is None and device:
+        world.device_prefers_large = chance.random() < 0.5
+    return world
+
+
 def history(seed: int, scenario: Callable[[ScenarioContext], None] | None = None) -> Outcome:
     """Simulate one history. If `scenario` is not given, the seed chooses one."""
     chance = random.Random(seed)
     only = scenario is not None
     if scenario is None and chance.random() < 0.5:
         scenario = chance.choice(SCENARIOS)
-    nodes, device = chance.choice(
-        ((3, False), (3, False), (3, False), (4, False), (5, False), (2, True), (4, True))
-    )
-    if scenario in WITH_DEVICE:
-        nodes, device = 2, True
-    world = World(seed, nodes, device=device)
+    world = _choose_world(seed, chance, scenario)
 
-    for node in range(nodes):
+    for node in range(len(world.daemons)):
         world.after(chance.random() / 2, world.start, node)
         if node == 0 or chance.random() < 0.8:
             world.after(1 + chance.random() * 3, world.member, node)
@@ -616,7 +663,7 @@ def history(seed: int, scenario: Callable[[ScenarioContext], None] | None = None
         for _ in range(chance.randint(0 if scenario else 2, 9)):
             _fault(world)
             world.run(chance.choice((0.2, 1, 3, 8, 15)) * chance.random() * 2)
-    world.run(45 + world.terms.quiet_period * (scenario in WITH_DEVICE))
+    world.run(45 + world.terms.quiet_period * (scenario in (*WITH_DEVICE, cold_start)))
     _heal_all(world, chance)
     world.run(world.terms.quiet_period + 5)
     patience = 2 * world.terms.quiet_period
