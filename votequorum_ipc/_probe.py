@@ -32,8 +32,8 @@ class DaemonProbe:
         connection: The connection of the handle that owns this probe.
         address: The address that was used to open `connection`.
         server_uids: The users that the server may run as.
-        keep_open: Whether to stay connected after the version is known, so that `read` keeps working if the
-            process drops its privileges.
+        keep_open: Whether the owner needs more than the version. If so, the probe also reads the transport,
+            and stays connected, so that `read` keeps working if the process drops its privileges.
     """
 
     def __init__(
@@ -67,7 +67,7 @@ class DaemonProbe:
         return await self._cmap.get_all(keys)
 
     async def learn(self) -> dict[str, Value]:
-        """Read the version and the transport, unless that has been done. Raises the same errors as `read`."""
+        """Read the keys that can't change, unless that has been done. Raises the same errors as `read`."""
         if self._facts is None:
             await self._owner._check_connected()
             async with self._lock:
@@ -92,16 +92,17 @@ class DaemonProbe:
                 # corosync has restarted, or the caller has moved to another network namespace.
                 return {}
             cmap = Cmap(connection, None)
+            if not self._keep_open:
+                return await cmap.get_all([COROSYNC_2_KEY])
             facts = await cmap.get_all([COROSYNC_2_KEY, _TRANSPORT_KEY])
-            if self._keep_open:
-                self._cmap = cmap
+            self._cmap = cmap
             return {_TRANSPORT_KEY: "", **facts}
         finally:
             if self._cmap is None:
                 await connection.aclose()
 
     async def transport(self) -> Value | None:
-        """Return the `totem.transport` setting: "" if it is not set, and None if it is unknown."""
+        """Return `totem.transport`: "" if it is not set, and None if it is unknown. Requires `keep_open`."""
         return (await self.learn()).get(_TRANSPORT_KEY)
 
     async def is_version_2(self) -> bool:

@@ -8,7 +8,7 @@ import pytest
 
 from votequorum_ipc.fuzzing import answers, hostile_server
 from votequorum_ipc.fuzzing.calling import Refusal
-from votequorum_ipc.strategies.cases import Call, Frame, Reply, ServerScript
+from votequorum_ipc.strategies.cases import Act, Call, Frame, Reply, Say, ServerScript
 from votequorum_ipc.types import TransportName
 
 GETQUORATE = Call(0, "quorum", "getquorate")
@@ -19,6 +19,14 @@ def test_each_client_gets_the_scripted_replies(transport: TransportName) -> None
     yes = Reply(Frame("quorum", "getquorate response", {"error": 1, "quorate": 1}))
     with hostile_server(ServerScript(transport, actions=(yes,))) as address:
         assert [answers(address, [GETQUORATE, GETQUORATE]) for _ in range(2)] == [[True, False]] * 2
+
+
+@pytest.mark.parametrize("transport", ["shm", "socket"])
+def test_version_probe_takes_one_action(transport: TransportName) -> None:
+    """A `Quorum` handle also connects to cmap, and that connection follows the same script."""
+    yes = Say(Frame("quorum", "getquorate response", {"error": 1, "quorate": 1}))
+    with hostile_server(ServerScript(transport, actions=(Act.ANSWER, yes))) as address:
+        assert answers(address, [GETQUORATE, GETQUORATE]) == [True, False]
 
 
 def test_server_listens_on_custom_address(tmp_path: Path) -> None:
