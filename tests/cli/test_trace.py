@@ -101,6 +101,17 @@ def test_errors_option_shows_refused_clients(tmp_path):
     assert "getinfo" not in output
 
 
+@pytest.mark.parametrize(
+    ("option", "names"),
+    [("--service", "services in the file: votequorum"), ("--client", "clients in the file: ")],
+)
+def test_replay_reports_unmatched_filter(tmp_path, option, names):
+    path = record_calls(tmp_path / "file", [0])
+    result = CliRunner().invoke(app, ["trace", "--read", str(path), option, "cmpa"])
+    assert result.output.startswith(f"votequorum-ipc trace: no connection matches; {names}")
+    assert result.exit_code == 0
+
+
 def test_output_is_filtered_by_service_and_client():
     found = replay_json("pacemaker", "--service", "cpg", "--client", "pacemaker-attrd")
     assert {(each["program"], each["service"]) for each in found} == {("pacemaker-attrd", "cpg")}

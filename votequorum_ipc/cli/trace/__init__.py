@@ -171,9 +171,22 @@ def _process(
 
 
 def _replay(path: Path, selection: Filter) -> Iterator[Batch]:
+    clients = set()
     for seen in recording.read(path):
+        clients.add(seen.client)
         if selection.wants(seen.client):
             yield seen.at, [seen]
+    # Refused connections have no service, so they pass any --service.
+    accepted = [client for client in clients if client.service]
+    if selection.services and not any(selection.wants(client) for client in accepted):
+        _report_no_match("services", {client.service for client in accepted})
+    if selection.clients and not any(selection.wants(client) for client in clients):
+        _report_no_match("clients", {client.program.name for client in clients})
+
+
+def _report_no_match(kind: str, names: set[str]) -> None:
+    listed = ", ".join(sorted(names)) or "none"
+    print_error(f"no connection matches; {kind} in the file: {listed}", "trace")
 
 
 def _trace_live(address: str | None, selection: Filter, *, as_json: bool) -> Iterator[Batch]:
