@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import itertools
 from typing import Any, Final, TypeVar
 
+from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 
 T = TypeVar("T")
@@ -47,12 +47,25 @@ def as_tuples(lists: st.SearchStrategy[list[Any]]) -> st.SearchStrategy[tuple[An
 
 @st.composite
 def independent(draw: st.DrawFn, cases: st.SearchStrategy[T]) -> T:
-    """Generate each case from scratch.
+    """Generate each case from scratch, and at full size from the start.
 
-    hypothesis follows each new case with about six copies that differ in one place. That pays off for cheap
-    tests, but it would waste most of the processes that we start. It doesn't copy a case in which a filter
-    has discarded a value, so we begin by discarding one.
+    Two habits of hypothesis pay off for cheap tests, but would waste most of the processes that we start:
+
+    - It follows each new case with about six copies that differ in one place. It doesn't copy a case in which
+      a filter has discarded a value, so we begin by discarding one.
+    - For its first 50 cases, it picks the first value at random and takes the simplest choice for all others,
+      so that each of them would be our simplest case. It stops doing so when a few of them are rejected.
+
+    If a release of hypothesis has other habits, it only takes longer to find a bug.
     """
-    attempts = itertools.count()
-    draw(_NONCES.filter(lambda _: next(attempts) > 0))
+    # The health check times the first cases, and could fail if they had their full size.
+    skips_warm_up = HealthCheck.too_slow in settings().suppress_health_check
+    nonces: list[bytes] = []
+
+    def accept(nonce: bytes) -> bool:
+        nonces.append(nonce)
+        is_warm_up = any(nonces[0]) and not any(nonce)
+        return len(nonces) > 1 and not (is_warm_up and skips_warm_up)
+
+    draw(_NONCES.filter(accept))
     return draw(cases)
