@@ -17,11 +17,10 @@ from pathlib import Path
 from typing import Any, Final
 
 import click
-from hypothesis import currently_in_test_context
-from hypothesis.control import current_build_context
 from hypothesis.errors import Flaky
 
 from votequorum_ipc.fuzzing import runs
+from votequorum_ipc.fuzzing.engine import EngineCase, current_case
 from votequorum_ipc.ring.files import SHM_DIRECTORY
 
 from . import DIRECTORY, NO_BUG, ROLES, Program, passes, seeded
@@ -58,7 +57,7 @@ class Run:
     def __post_init__(self) -> None:
         self._start = time.monotonic()
         self._cpu_start = _cpu_seconds()
-        self._latest: Any = None
+        self._latest: EngineCase | None = None
         self._latest_case: object = None
 
     @property
@@ -78,10 +77,10 @@ class Run:
     def before_case(self, case: object) -> None:
         """Count a case, or raise `_Stop` if the run is over."""
         # The previous case may have failed in the recipe's own assertions, so we ask hypothesis.
-        if self._latest is not None and self._latest.interesting_origin is not None:
+        if self._latest is not None and self._latest.has_failed:
             self.mark_failed()
             if not self.shrink:
-                self.report = f"{self._latest.interesting_origin}\n{self.report}\n{self._latest_case!r}"
+                self.report = f"{self._latest.data.interesting_origin}\n{self.report}\n{self._latest_case!r}"
                 raise _Stop
         if self.found:
             return
@@ -89,8 +88,7 @@ class Run:
             raise _Stop
         self.cases += 1
         self._latest_case = case
-        if currently_in_test_context():
-            self._latest = current_build_context().data
+        self._latest = current_case()
 
     def after_case(self) -> None:
         self.total_seconds = time.monotonic() - self._start

@@ -1,5 +1,6 @@
 """Test `check_server` and `check_client` against C programs built on the real libqb and libvotequorum."""
 
+import math
 import os
 import sys
 from pathlib import Path
@@ -8,7 +9,8 @@ import pytest
 from hypothesis import Phase, assume, given, settings
 from hypothesis import strategies as st
 
-from votequorum_ipc.fuzzing import ProgramFailed, attack, check_client, check_server, serving
+from votequorum_ipc import TryAgain
+from votequorum_ipc.fuzzing import ProgramFailed, attack, attacker, check_client, check_server, serving
 from votequorum_ipc.strategies import attacks, fuzz_settings, server_scripts
 from votequorum_ipc.strategies.cases import (
     Act,
@@ -201,3 +203,49 @@ def test_asan_symbolizer_is_off_while_shrinking(monkeypatch):
 def test_hung_client_is_reported():
     with pytest.raises(ProgramFailed, match=r"sleep did not exit within 0\.01 seconds"):
         check_client(["sleep", "60"], ServerScript(), address=ADDRESS, timeout=0.01)
+
+
+@pytest.mark.parametrize("timeout", [None, math.inf, 1e10])
+def test_client_check_without_timeout(c_client, private_network, timeout):
+    assert check_client([c_client, "none"], ServerScript(), timeout=timeout).sent
+
+
+def refuse_attacker(monkeypatch, times):
+    """Refuse the attacker's first connections, as a server does while it starts."""
+    refusals = iter(range(times))
+    connect = attacker.RawConnection
+
+    def refuse_or_connect(*arguments):
+        if next(refusals, None) is not None:
+            raise TryAgain("starting")
+        return connect(*arguments)
+
+    monkeypatch.setattr(attacker, "RawConnection", refuse_or_connect)
+
+
+def test_refused_attack_is_repeated(c_server, monkeypatch):
+    refuse_attacker(monkeypatch, 1)
+    with pytest.raises(ProgramFailed, match="SIGABRT"):
+        check_server(command(c_server, "shm", "ignored-error"), ADDRESS, (CONNECT, UNKNOWN_NODE))
+
+
+def test_attack_that_never_connects_is_an_error(c_server, monkeypatch):
+    refuse_attacker(monkeypatch, 100)
+    with pytest.raises(RuntimeError, match="nothing was tested"):
+        check_server(command(c_server, "shm", "none"), ADDRESS, (CONNECT, GETINFO))
+
+
+REJECTING = f"""
+import socket
+listener = socket.socket(socket.AF_UNIX)
+listener.bind("\\0{NAME}".ljust(108, "\\0"))
+listener.listen()
+while True:
+    listener.accept()[0].close()
+"""
+
+
+def test_server_that_rejects_everyone_fails(monkeypatch):
+    monkeypatch.setattr(attacker, "_EXIT_TIMEOUT", 0)
+    with pytest.raises(ProgramFailed, match="another client was not served"):
+        check_server([sys.executable, "-IS", "-c", REJECTING], f"@{NAME}", (CONNECT,), timeout=0.2)

@@ -1,19 +1,22 @@
 """Test leak checks, reused handles, and the shrinking of slow or interrupted runs."""
 
 import os
+import re
 import subprocess
 import sys
 import types
 
 import pytest
-from hypothesis import Phase, given, seed, settings
+from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
 from fuzz import planted
 from votequorum_ipc.fuzzing import ProgramFailed, attack, check_server, runs
+from votequorum_ipc.fuzzing.engine import format_case
 from votequorum_ipc.fuzzing.server import running_server
-from votequorum_ipc.strategies import ServerScript, fuzz_settings
+from votequorum_ipc.strategies import ServerScript, attacks, cases, fuzz_settings, server_scripts
 from votequorum_ipc.strategies.cases import Connect, Send
+from votequorum_ipc.strategies.combinators import independent, shrinkable_lists
 from votequorum_ipc.wire import cmap, votequorum
 
 NAME = f"runs-{os.getpid()}"
@@ -40,45 +43,230 @@ def test_fuzzer_can_advance_a_cmap_iterator(transport):
     assert response.fields()["error"] == 1
 
 
-@pytest.mark.parametrize("cases", [st.integers(0, 10**6), st.lists(st.text(), min_size=30)])
-def test_hang_is_reported_within_a_minute(monkeypatch, cases):
-    """In virtual time, a passing run takes 0.1 s and a hang takes the whole timeout."""
-    clock = types.SimpleNamespace(now=0.0)
-    monkeypatch.setattr(runs, "time", types.SimpleNamespace(monotonic=lambda: clock.now))
-    hangs = []
+shrinking = settings(fuzz_settings, database=None, phases=[Phase.generate, Phase.shrink], derandomize=True)
 
-    @seed(0)
-    @settings(fuzz_settings, database=None, phases=[Phase.generate, Phase.shrink])
-    @given(cases)
+
+class Program:
+    """Stands in for a check, in virtual time. A run takes 0.1 s, unless it hangs."""
+
+    def __init__(self):
+        self.now = 0.0
+        self.failures = []
+        """The time and the timeout of each run that failed."""
+
+    def run(self, case, *, hangs=False, crashes=False, seconds=0.1, command="program"):
+        def check(run):
+            run.timed_out = hangs or seconds > run.timeout
+            self.now += run.timeout if run.timed_out else seconds
+            if run.timed_out or crashes:
+                self.failures.append((self.now, run.timeout))
+                raise ProgramFailed("hung" if run.timed_out else "crashed")
+
+        runs.run_case(command, case, 15, check)
+
+    def seconds_since_failure(self):
+        return self.now - self.failures[0][0]
+
+
+@pytest.fixture
+def program(monkeypatch):
+    program = Program()
+    monkeypatch.setattr(runs, "time", types.SimpleNamespace(monotonic=lambda: program.now))
+    return program
+
+
+def report_of(test, error=ProgramFailed):
+    with pytest.raises(error) as failure:
+        test()
+    return "\n".join([str(failure.value), *failure.value.__notes__])
+
+
+LONG_LISTS = independent(st.lists(st.integers(0, 255), min_size=30))
+
+
+def is_bad(case):
+    return sum(map(bool, case)) >= 20
+
+
+@pytest.mark.parametrize("has_unique_command", [False, True])
+@pytest.mark.parametrize("kind", ["hangs", "crashes"])
+def test_failure_is_reported_within_a_minute(program, kind, has_unique_command, capsys):
+    @shrinking
+    @given(LONG_LISTS)
     def check(case):
-        with runs.running("program", case, 15) as run:
-            if case == 0 or (isinstance(case, list) and sum(map(bool, case)) < 20):
-                clock.now += 0.1
-                return
-            hangs.append((clock.now, run.timeout))
-            clock.now += run.timeout
-            run.timed_out = True
-            raise ProgramFailed
+        program.now += 0.1  # Generating a case takes time too.
+        command = f"program {program.now}" if has_unique_command else "program"
+        program.run(case, command=command, seconds=0.5, **{kind: is_bad(case)})
 
-    with pytest.raises(ProgramFailed):
+    assert "case=[" in report_of(check)
+    assert program.seconds_since_failure() < 60
+    assert program.failures[0][1] == program.failures[-1][1] == 15
+    runs._report_unfinished()
+    assert capsys.readouterr() == ("", "")
+
+
+def test_own_assertion_is_reported_within_a_minute(program):
+    times = []
+
+    @shrinking
+    @given(LONG_LISTS)
+    def check(case):
+        program.run(case, seconds=1)
+        if is_bad(case):
+            times.append(program.now)
+            raise ZeroDivisionError
+
+    report_of(check, ZeroDivisionError)
+    assert times[-1] - times[0] < 60
+
+
+@pytest.mark.parametrize("limit", [0, 0.5, 1, 2, 3, 5, 8])
+def test_hang_is_reported_at_any_deadline(program, monkeypatch, limit):
+    monkeypatch.setattr(runs, "SLOW_SHRINK_LIMIT", limit)
+
+    @shrinking
+    @given(independent(shrinkable_lists(st.integers(0, 2000), 1, 5)))
+    def check(case):
+        program.run(case, hangs=any(item > 1000 for item in case))
+
+    assert report_of(check).startswith("hung")
+
+
+def test_slow_case_does_not_hide_a_hang(program):
+    """With the short timeout, hypothesis shrinks the hang to a case that is only slow."""
+
+    @shrinking
+    @given(st.integers(0, 10**9))
+    def check(case):
+        program.run(case, hangs=case > 10, seconds=2 if case and program.failures else 0.1)
+
+    report = report_of(check)
+    assert int(re.search(r"the case that failed:\n(.*)", report)[1]) > 10
+
+
+def test_slow_case_does_not_replace_a_crash(program):
+    @shrinking
+    @given(st.integers(0, 10**9))
+    def check(case):
+        program.run(case, crashes=case > 10, seconds=2 if 0 < case <= 10 and program.failures else 0.1)
+
+    report = report_of(check)
+    assert report.startswith("crashed")
+    assert "case=11," in report
+
+
+def test_generated_command_is_not_shrunk_away(program):
+    @shrinking
+    @given(st.integers(0, 100))
+    def check(argument):
+        program.run("case", command=argument, hangs=argument > 0)
+
+    assert "argument=1," in report_of(check)
+
+
+def test_second_invocation_has_its_own_deadline(program):
+    """As in a parametrized test, after the first invocation was aborted."""
+
+    @shrinking
+    @given(st.integers(0, 10**6))
+    def check(is_aborted, case):
+        if is_aborted and len(program.failures) == 2:
+            raise KeyboardInterrupt
+        program.run(case, crashes=case > 10)
+
+    with pytest.raises(KeyboardInterrupt):
+        check(True)
+    program.now += 100
+    assert "case=11," in report_of(lambda: check(False))
+
+
+WITHOUT_INTERNALS = """
+import sys, types
+from hypothesis import given, settings, strategies as st
+from hypothesis.internal.conjecture import engine
+
+# hypothesis keeps the references that it has imported.
+{removal}
+
+from votequorum_ipc.fuzzing import check_client, runs
+from votequorum_ipc.strategies import ServerScript, fuzz_settings
+
+runs.SHRINK_LIMIT = 0
+
+@settings(fuzz_settings, database=None, derandomize=True)
+@given(st.integers(0, 3))
+def check(cut):
+    check_client(["sh", "-c", "exit 3"], ServerScript(cut=cut), address="@{name}-{{service}}")
+
+check()
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "removal",
+    [
+        "for name in ['control', 'vendor.pretty']: sys.modules[f'hypothesis.{name}'] = None",
+        "sys.modules['hypothesis.control'] = types.SimpleNamespace(current_build_context=object)",
+        "sys.modules[engine.__name__] = types.SimpleNamespace(**vars(engine) | {'ExitReason': None})",
+    ],
+    ids=["modules", "attributes", "engine"],
+)
+def test_failure_is_reported_without_internals(removal):
+    source = WITHOUT_INTERNALS.format(removal=removal, name=NAME)
+    done = subprocess.run([sys.executable, "-c", source], capture_output=True, text=True, check=False)
+    assert "ProgramFailed: sh exited with status 3" in done.stderr
+    assert "cut=0" in done.stderr
+    assert "did not finish" not in done.stderr
+
+
+def test_case_is_formatted_without_internals(monkeypatch):
+    monkeypatch.setitem(sys.modules, "hypothesis.vendor.pretty", None)
+    steps = (Connect(0, "cmap"), Send(0, b"ab"))
+    assert eval(format_case(steps), vars(cases)) == steps
+
+
+def test_case_is_printed_without_repr_call():
+    parts = []
+    printer = types.SimpleNamespace(text=parts.append, pretty=lambda value: parts.append(repr(value)))
+    ServerScript(cut=3, nodes=5)._repr_pretty_(printer, False)
+    assert "".join(parts) == "ServerScript(cut=3, nodes=5)"
+
+
+@pytest.mark.parametrize(
+    "strategy", [attacks(services=["quorum"], damage=False), server_scripts("shm", damage=False)]
+)
+def test_first_cases_differ(strategy):
+    """hypothesis would begin with 50 copies of the simplest case."""
+    seen = []
+
+    @shrinking
+    @given(strategy)
+    def check(case):
+        seen.append(repr(case))
+        if len(seen) == 10:
+            raise KeyboardInterrupt
+
+    with pytest.raises(KeyboardInterrupt):
         check()
-    assert clock.now - hangs[0][0] < 60
-    assert hangs[0][1] == hangs[-1][1] == 15
+    assert len(set(seen)) >= 8
 
 
 INTERRUPTED = """
 from hypothesis import given, settings, strategies as st
-from votequorum_ipc.fuzzing.runs import running
+from votequorum_ipc.fuzzing.runs import run_case
 
 failures = []
+
+def program(run):
+    if len(failures) == 3:
+        print(min(map(len, failures)))
+        raise KeyboardInterrupt
 
 @settings(database=None, derandomize=True, report_multiple_bugs=False)
 @given(st.integers(0, 10**6))
 def check(case):
-    with running("program", case, 1):
-        if len(failures) == 3:
-            print(min(map(len, failures)))
-            raise KeyboardInterrupt
+    run_case("program", case, 1, program)
     if case > 1000:
         failures.append(str(case))
         raise AssertionError

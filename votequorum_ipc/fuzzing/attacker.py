@@ -51,6 +51,8 @@ class Attacker:
         before_truncate: Callable[[], None] = lambda: None,
         step_timeout: float | None = None,
     ) -> None:
+        self.connection_count = 0
+        """The number of `Connect` steps that have succeeded."""
         self._address = address
         self._before_truncate = before_truncate
         self._step_timeout = step_timeout
@@ -130,6 +132,7 @@ class Attacker:
         timeout = self._step_timeout or HANDSHAKE_TIMEOUT
         connection = RawConnection(step.service, self._address, step.max_msg_size, timeout)
         self._connections[step.connection] = connection
+        self.connection_count += 1
         self.synchronize(step.service)
 
     def _disconnect(self, number: int) -> None:
@@ -257,8 +260,15 @@ def attack(
         - "alone: nothing listens any more" if the server is no longer listening.
         - "refused: " followed by the reason, if there was any other error.
     """
-    service = _first_service(steps)
     attacker = Attacker(address, step_timeout=patience if synchronize else None)
+    return attack_with(attacker, address, steps, patience, probe)
+
+
+def attack_with(
+    attacker: Attacker, address: str, steps: Sequence[Step], patience: float, probe: bytes | None
+) -> str:
+    """Like `attack`, for a caller that needs to inspect the attacker afterwards."""
+    service = _first_service(steps)
     with contextlib.closing(attacker):
         attacker.perform(steps)
         verdict = _verdict(address, service, patience, probe)

@@ -3,26 +3,31 @@
 from __future__ import annotations
 
 import contextlib
+import math
 import os
 import subprocess
 import tempfile
-from collections.abc import Collection, Sequence
+import warnings
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO, Final
 
 from ..strategies import Frame, ServerScript
-from ..strategies.steps import Connect, Step
-from .attacker import SERVED, attack
+from ..strategies.steps import HONEST_SIZE, Connect, Step
+from .attacker import SERVED, Attacker, attack_with
 from .command import Command, serving
 from .leaks import find_leak, held_resources
+from .pauses import default_idle_timeout, longest_pause, remember_pause
 from .processes import describe_exit, output_excerpt, wait_for_exit
 from .server import running_server
 
 # isort: split
-# Keep this import last. If hypothesis isn't installed, we want the import from `strategies` to fail first,
+# Keep these imports last. If hypothesis isn't installed, we want the import from `strategies` to fail first,
 # because its error message explains what to install.
-from .runs import Run, running
+from hypothesis import currently_in_test_context
+
+from .runs import Run, run_case
 
 _UBSAN_SUPPRESSIONS: Final = Path(__file__).with_name("ubsan.supp")
 
@@ -35,6 +40,9 @@ error, and UndefinedBehaviorSanitizer would let the program continue."""
 
 _EXIT_TIMEOUT: Final = 1.0
 """Seconds to wait for the exit status of a server that has stopped responding."""
+
+_GRACE_FRACTION: Final = 0.2
+"""The fraction of the timeout within which a client must exit once the healthy server disconnects it."""
 
 
 class ProgramFailed(AssertionError):
@@ -86,31 +94,50 @@ def check_server(
 
     Raises:
         ProgramFailed: If the server crashed, hung, leaked or refused the well-behaved client.
-        RuntimeError: If the address is already in use, or the server exits before it starts listening.
+        RuntimeError: If the address is already in use, the server exits before it starts listening, or it
+            refuses all the connections of the steps, which means that nothing was tested.
         TimeoutError: If the steps use a service whose socket never appears.
     """
     __tracebackhide__ = True
-    services = sorted({step.service for step in steps if isinstance(step, Connect)})
-    with (
-        running(command, steps, timeout) as run,
-        serving(command, address, services=services or None, env=_environment(run)) as process,
-    ):
 
-        def attack_once() -> None:
-            __tracebackhide__ = True
-            verdict = attack(address, steps, patience=run.timeout, probe=probe)
-            if verdict != SERVED:
-                raise ProgramFailed(f"{command[0]} {_diagnose(process, verdict, run)}")
+    def check(run: Run) -> None:
+        __tracebackhide__ = True
+        services = sorted({step.service for step in steps if isinstance(step, Connect)})
+        with serving(command, address, services=services or None, env=_environment(run)) as process:
 
-        if not check_leaks:
+            def attack_once() -> None:
+                __tracebackhide__ = True
+                verdict = _attack(address, steps, run.timeout, probe)
+                if verdict != SERVED:
+                    raise ProgramFailed(f"{command[0]} {_diagnose(process, verdict, run)}")
+
+            if not check_leaks:
+                attack_once()
+                return
+            before = held_resources(process.pid)
             attack_once()
-            return
-        before = held_resources(process.pid)
-        attack_once()
-        if leak := find_leak(process.pid, before, attack_once, run.timeout):
-            run.timed_out = True
-            amounts = ", ".join(f"{count} x {kind}" for kind, count in sorted(leak.items()))
-            raise ProgramFailed(f"{command[0]} leaks with each attack: {amounts}")
+            if leak := find_leak(process.pid, before, attack_once, run.timeout):
+                run.timed_out = True
+                amounts = ", ".join(f"{count} x {kind}" for kind, count in sorted(leak.items()))
+                raise ProgramFailed(f"{command[0]} leaks with each attack: {amounts}")
+
+    run_case(command, steps, timeout, check)
+
+
+def _attack(address: str, steps: Sequence[Step], timeout: float, probe: bytes | None) -> str:
+    """Like `attack`, but make sure that the steps have reached the server."""
+    __tracebackhide__ = True
+    # A correct server may refuse an unusual buffer size.
+    must_connect = any(isinstance(step, Connect) and step.max_msg_size == HONEST_SIZE for step in steps)
+    # A server may refuse clients while it starts. It is ready once it has served the well-behaved client.
+    for _ in range(2):
+        attacker = Attacker(address, step_timeout=timeout)
+        verdict = attack_with(attacker, address, steps, timeout, probe)
+        if verdict != SERVED or attacker.connection_count or not must_connect:
+            return verdict
+    raise RuntimeError(
+        f"the server at {address} refused every connection of the attack, so nothing was tested"
+    )
 
 
 def _diagnose(process: subprocess.Popen[bytes], verdict: str, run: Run) -> str:
@@ -131,9 +158,15 @@ def check_client(
     *,
     address: str = "@{service}",
     exit_codes: Collection[int] = (0, 1),
-    timeout: float = 15.0,
+    timeout: float | None = 15.0,
+    idle_timeout: float | None = None,
 ) -> ClientRun:
     """Run a client against a hostile server, and check that it exits normally.
+
+    A *healthy run* has a script with `healthy=True` and no faults. Its server waits for a silent client until
+    `timeout`, and then disconnects it. The client must then exit within a fifth of `timeout`. A healthy run
+    issues a `RuntimeWarning` if the client receives no message, or exits with a nonzero status although 0 is
+    in `exit_codes`.
 
     Sanitizers are configured to abort on the first error. You can override this by setting `ASAN_OPTIONS` or
     `UBSAN_OPTIONS`.
@@ -145,7 +178,10 @@ def check_client(
             corosync isn't running in the same network namespace.
         exit_codes: The exit statuses that count as normal.
         timeout: How many seconds to wait for the client to exit before treating it as hung. libqb takes two
-            seconds to notice each disconnect that happens during a call.
+            seconds to notice each disconnect that happens during a call. None or `math.inf` means no limit.
+        idle_timeout: How many seconds a hostile server waits before it disconnects a silent client. The
+            default is 0.1, plus 1.5 times the client's longest pause in its healthy run, if this process has
+            made one.
 
     Returns:
         The client's exit status and output, and the messages that the server sent, for your own assertions.
@@ -154,15 +190,59 @@ def check_client(
         ProgramFailed: If the client crashed, hung, or exited with a status that is not in `exit_codes`.
         RuntimeError: If the client never connected, which means that nothing was tested.
         OSError: If the address is already in use.
+        ValueError: If `idle_timeout` is not positive.
     """
     __tracebackhide__ = True
-    with (
-        running(command, script, timeout) as run,
-        tempfile.TemporaryFile() as stdout,
-        tempfile.TemporaryFile() as stderr,
-    ):
-        with running_server(script, address) as server:
-            returncode = _call(command, stdout, stderr, run)
+    if idle_timeout is not None and not idle_timeout > 0:
+        raise ValueError(f"idle_timeout must be positive, got {idle_timeout!r}")
+    if timeout is None:
+        timeout = math.inf
+    if idle_timeout is None:
+        idle_timeout = default_idle_timeout(command)
+    is_generated = currently_in_test_context()
+    # hypothesis often generates a script without faults. A client that waits for events would take the whole
+    # timeout each time, so only the first of them counts as a healthy run.
+    if _is_healthy(script) and (not is_generated or longest_pause(command) is None):
+        idle_timeout = math.inf
+
+    def check(run: Run) -> ClientRun:
+        __tracebackhide__ = True
+        return _run_client(command, script, address, exit_codes, idle_timeout, run)
+
+    result = run_case(command, script, timeout, check)
+    if _is_healthy(script) and not is_generated:
+        _warn_if_incomplete(command, result, exit_codes)
+    return result
+
+
+def _is_healthy(script: ServerScript) -> bool:
+    """Return whether a script describes a healthy server without any faults."""
+    return script == ServerScript(
+        script.transport, services=script.services, healthy=True, nodes=script.nodes
+    )
+
+
+def _run_client(
+    command: Command,
+    script: ServerScript,
+    address: str,
+    exit_codes: Collection[int],
+    idle_timeout: float,
+    run: Run,
+) -> ClientRun:
+    __tracebackhide__ = True
+    is_healthy_run = _is_healthy(script) and idle_timeout == math.inf
+    with tempfile.TemporaryFile() as stdout, tempfile.TemporaryFile() as stderr:
+        with contextlib.ExitStack() as listening:
+            server = listening.enter_context(running_server(script, address, idle_timeout=idle_timeout))
+            with _started(command, stdout, stderr, run) as process:
+                returncode = wait_for_exit(process, run.timeout)
+                final_pause = server.session.idle_time()
+                if returncode is None and is_healthy_run and final_pause > run.timeout / 2:
+                    # A client that handles events until corosync stops is not hung.
+                    listening.close()
+                    returncode = wait_for_exit(process, _GRACE_FRACTION * run.timeout)
+                    final_pause = 0.0
 
         error: Exception
         if returncode is None:
@@ -172,22 +252,47 @@ def check_client(
             error = ProgramFailed(f"{command[0]} {describe_exit(returncode)}")
         elif not server.connections:
             error = RuntimeError(f"{command[0]} {describe_exit(returncode)} without connecting to {address}")
+        elif is_healthy_run and not server.session.activity:
+            error = RuntimeError(
+                f"{command[0]} {describe_exit(returncode)} without sending libqb's handshake"
+            )
         else:
+            if is_healthy_run:
+                remember_pause(command, max(server.session.longest_pause, final_pause))
             sent = tuple(message.frame() for message in server.session.sent if message.layout is not None)
             return ClientRun(returncode, _text(stdout), _text(stderr), sent)
+        if is_healthy_run:
+            error.add_note("the server was healthy: this run had no faults")
         if excerpt := "\n".join(filter(None, map(output_excerpt, [stdout, stderr]))):
             error.add_note(f"the client printed:\n{excerpt}\n")
         raise error
 
 
-def _call(command: Command, stdout: IO[bytes], stderr: IO[bytes], run: Run) -> int | None:
-    """Run a command, and return its exit status, or None if it had to be killed."""
+def _warn_if_incomplete(command: Command, result: ClientRun, exit_codes: Collection[int]) -> None:
+    """Warn about a healthy run that probably lacks some calls. It may be intended, so it is not an error."""
+    if result.returncode != 0 and 0 in exit_codes:
+        problem = (
+            f"{describe_exit(result.returncode)} although the server was healthy, so its later calls may not "
+            f"be tested; if that status is normal, pass exit_codes=[{result.returncode}] for this run"
+        )
+    elif not result.sent:
+        problem = "received no response or event from the healthy server, so there are no messages to fuzz"
+    else:
+        return
+    warnings.warn(f"{command[0]} {problem}", RuntimeWarning, stacklevel=3)
+
+
+@contextlib.contextmanager
+def _started(
+    command: Command, stdout: IO[bytes], stderr: IO[bytes], run: Run
+) -> Iterator[subprocess.Popen[bytes]]:
+    """Start a client, and kill it if it is still running when the block exits."""
     environment = _environment(run)
     with subprocess.Popen(
         command, stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr, env=environment
     ) as process:
         try:
-            return wait_for_exit(process, run.timeout)
+            yield process
         finally:
             process.kill()
 

@@ -18,6 +18,9 @@ _MAX_LINE_LENGTH: Final = 160
 _MAX_READ_BYTES: Final = 1 << 16
 """The maximum number of bytes to read from each end of a program's output."""
 
+_MAX_POLL_TIMEOUT: Final = (2**31 - 1) // 1000
+"""The limit of poll(2) in seconds, about 25 days. A longer timeout means no timeout."""
+
 _SHADOW_DUMP: Final = "Shadow bytes around the buggy address:"
 """The heading of the shadow memory dump at the end of an AddressSanitizer report.
 
@@ -54,7 +57,7 @@ def wait_for_exit(process: subprocess.Popen[bytes], timeout: float) -> int | Non
     try:
         poll = select.poll()
         poll.register(pidfd, select.POLLIN)
-        poll.poll(timeout * 1000)
+        poll.poll(None if timeout > _MAX_POLL_TIMEOUT else timeout * 1000)
     finally:
         os.close(pidfd)
     return process.poll()

@@ -1,33 +1,42 @@
 """Keep shrinking fast, and make sure that its result is not lost.
 
-hypothesis runs a test many times while it shrinks a failure, and reports only the final run. A hang or a leak
-costs a whole timeout in every failing run, so the runs in between use a short timeout, and we stop them after
-a while. The final run uses the full timeout again.
+hypothesis runs a test many times while it shrinks a failure, and reports only the final run. The runs in
+between use a short timeout, and we stop them at a deadline. The final run uses the full timeout again.
 
-hypothesis has no public way to tell which run is the final one, or whether a test's own assertion failed. We
-read both from its build context. If a release of hypothesis lacks them, we treat every run as the final one.
+hypothesis repeats cases, and reports `Flaky` instead of the failure if an outcome changes. So a case that has
+finished in time keeps the full timeout, and the failure of a case that has timed out is replayed.
 """
 
 from __future__ import annotations
 
 import atexit
-import contextlib
+import math
 import sys
+import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Final
+from types import TracebackType
+from typing import Any, Final, TypeVar
 
-from hypothesis import currently_in_test_context, reject
-from hypothesis.control import current_build_context
-from hypothesis.vendor.pretty import pretty
+from hypothesis import reject
+
+from .engine import EngineCase, current_case, format_case
+
+T = TypeVar("T")
+
+SHRINK_LIMIT: Final = 45.0
+"""Seconds after the first failure at which we stop shrinking."""
 
 SLOW_SHRINK_LIMIT: Final = 20.0
-"""Seconds after which we stop shrinking a failure that takes a timeout to detect."""
+"""The limit for a hang or a leak. It is lower, because the final run takes another full timeout."""
 
 _MIN_TIMEOUT: Final = 0.3
 _SLOWDOWN: Final = 1.25
 """How much longer than the slowest run so far a run may take while shrinking."""
+
+_Key = tuple[int, int]
+"""The position of a check among those that the test function calls, and the hash of the case's `repr`."""
 
 
 @dataclass
@@ -38,78 +47,147 @@ class Run:
     is_reported: bool
     """False if this run is an intermediate attempt at shrinking, which hypothesis won't print."""
     timed_out: bool = False
-    """Set this if the run has waited for its timeout."""
+    """The check sets this if the run has waited for its timeout."""
 
 
 @dataclass
-class _Attempt:
+class _Outcome:
+    """What a check returned or raised."""
+
+    command: str
     case: object
-    run: Run
-    data: Any
-    """hypothesis's record of the test case, which gets the outcome when the test function has returned."""
+    seconds: float = 0.0
+    timed_out: bool = False
+    result: Any = None
+    error: Exception | None = None
+    traceback: TracebackType | None = None
+
+    def unwrap(self) -> Any:
+        __tracebackhide__ = True
+        if self.error is not None:
+            # hypothesis tells failures apart by the line that raised them.
+            raise self.error.with_traceback(self.traceback)
+        return self.result
+
+
+def _execute(command: str, case: object, run: Run, check: Callable[[Run], Any]) -> _Outcome:
+    __tracebackhide__ = True
+    outcome = _Outcome(command, case)
+    start = time.monotonic()
+    try:
+        outcome.result = check(run)
+    except Exception as error:
+        outcome.error = error
+        outcome.traceback = error.__traceback__
+    outcome.seconds = time.monotonic() - start
+    outcome.timed_out = run.timed_out
+    return outcome
 
 
 class Search:
-    """Follows one hypothesis test as it searches for a failure and shrinks it."""
+    """Follows one invocation of a hypothesis test as it searches for a failure and shrinks it."""
 
-    def __init__(self) -> None:
-        self.best: object | None = None
+    def __init__(self, test_case: EngineCase) -> None:
+        self.test_case = test_case
+        self.best: _Outcome | None = None
         """The smallest case that has failed so far."""
+        self.is_finished = False
+        """Whether a final run has ended without being interrupted."""
+        self._calls = 0
+        self._latest: _Outcome | None = None
+        self._first_failure: _Outcome | None = None
+        self._deadline = math.inf
         self._slowest = 0.0
-        self._deadline: float | None = None
-        self._latest: _Attempt | None = None
+        self._in_time: set[_Key] = set()
+        self._timed_out: dict[_Key, _Outcome] = {}
+
+    def advance(self, test_case: EngineCase) -> None:
+        """Make `test_case` the current one."""
+        if test_case.data is not self.test_case.data:
+            self.update()
+            self.test_case = test_case
+            self._calls = 0
+            self._latest = None
 
     def update(self) -> None:
-        """Take note of the previous case's outcome. It may have failed in the test's own assertions."""
-        attempt = self._latest
-        if attempt is None or getattr(attempt.data, "interesting_origin", None) is None:
+        """Take note of the latest test case's outcome. It may have failed in the test's own assertions."""
+        latest = self._latest
+        if latest is None or not self.test_case.has_failed:
             return
-        self._latest = None
-        if self.best is None or len(repr(attempt.case)) <= len(repr(self.best)):
-            self.best = attempt.case
-        if attempt.run.timed_out and self._deadline is None:
-            self._deadline = time.monotonic() + SLOW_SHRINK_LIMIT
+        if self.best is None or len(repr(latest.case)) <= len(repr(self.best.case)):
+            self.best = latest
+        if self._first_failure is None:
+            self._first_failure = latest
+            self._deadline = time.monotonic() + (SLOW_SHRINK_LIMIT if latest.timed_out else SHRINK_LIMIT)
 
-    @contextlib.contextmanager
-    def attempt(self, case: object, timeout: float, data: Any) -> Iterator[Run]:
-        """Run a case that isn't the final one."""
-        self.update()
-        start = time.monotonic()
-        if self._deadline is not None:
-            # hypothesis repeats the best case to check that it fails reliably, so we must not reject it.
-            if start > self._deadline and case != self.best:
-                reject()
+    def run(self, command: str, case: object, timeout: float, check: Callable[[Run], Any]) -> _Outcome:
+        """Run a check for the current test case."""
+        __tracebackhide__ = True
+        key = (self._calls, hash(repr(case)))
+        self._calls += 1
+        if self.test_case.is_final:
+            outcome = _execute(command, case, Run(timeout, is_reported=True), check)
+            self.is_finished = True
+            if outcome.error is None and key in self._timed_out:
+                return self._confirmed_instead_of(outcome)
+            return outcome
+
+        outcome = self._attempt(key, command, case, timeout, check)
+        if time.monotonic() > self._deadline:
+            self.test_case.stop_shrinking()
+        if outcome.timed_out and self._first_failure is not None and not self._first_failure.timed_out:
+            # Don't trade the failure for a hang, which may only be due to the short timeout.
+            reject()
+        self._latest = outcome
+        return outcome
+
+    def _attempt(
+        self, key: _Key, command: str, case: object, timeout: float, check: Callable[[Run], Any]
+    ) -> _Outcome:
+        __tracebackhide__ = True
+        is_shrinking = self._first_failure is not None
+        earlier = self._timed_out.get(key)
+        if is_shrinking and earlier is not None and earlier.command == command:
+            return earlier
+        if is_shrinking and self._slowest and key not in self._in_time:
             timeout = min(timeout, _MIN_TIMEOUT + _SLOWDOWN * self._slowest)
-        run = Run(timeout, is_reported=self.best is None)
-        self._latest = _Attempt(case, run, data)
-        yield run
-        self._slowest = max(self._slowest, time.monotonic() - start)
+
+        outcome = _execute(command, case, Run(timeout, is_reported=not is_shrinking), check)
+        if outcome.timed_out:
+            self._timed_out[key] = outcome
+        else:
+            self._in_time.add(key)
+            self._slowest = max(self._slowest, outcome.seconds)
+        return outcome
+
+    def _confirmed_instead_of(self, final: _Outcome) -> _Outcome:
+        """Return the failure to report if the final case has only failed with the short timeout."""
+        first = self._first_failure
+        if first is None or first.error is None or not first.timed_out or first.case == final.case:
+            return final
+        first.error.add_note(
+            "The shrunk case is only slow, and passes with the full timeout. This is the case that failed:\n"
+            f"{format_case(first.case)}\n"
+        )
+        return first
 
 
-_searches: dict[tuple[object, str], Search] = {}
-"""The unfinished searches, by test function and command."""
+_searches: dict[int, Search] = {}
+"""The latest search of each thread."""
 
 
-@contextlib.contextmanager
-def running(command: object, case: object, timeout: float) -> Iterator[Run]:
-    """Decide how to run a case, and record the result."""
-    if not currently_in_test_context():
-        yield Run(timeout, is_reported=True)
-        return
-    context = current_build_context()
-    # Old versions of hypothesis don't tell us the test.
-    key = (getattr(context, "wrapped_test", None), repr(command))
-    if not getattr(context, "is_final", True):
-        with _searches.setdefault(key, Search()).attempt(case, timeout, context.data) as run:
-            yield run
-        return
-    try:
-        yield Run(timeout, is_reported=True)
-    except Exception:
-        _searches.pop(key, None)
-        raise
-    # After a KeyboardInterrupt, the search stays unfinished.
-    _searches.pop(key, None)
+def run_case(command: object, case: object, timeout: float, check: Callable[[Run], T]) -> T:
+    """Return the result of `check`, which must run the program once with the timeout that it is given."""
+    __tracebackhide__ = True
+    test_case = current_case()
+    if test_case is None:
+        return check(Run(timeout, is_reported=True))
+    search = _searches.get(threading.get_ident())
+    if search is None or search.test_case.runner is not test_case.runner:
+        search = _searches[threading.get_ident()] = Search(test_case)
+    search.advance(test_case)
+    result: T = search.run(repr(command), case, timeout, check).unwrap()
+    return result
 
 
 def forget() -> None:
@@ -120,10 +198,10 @@ def forget() -> None:
 @atexit.register
 def _report_unfinished() -> None:
     """Print the failures that hypothesis was still shrinking when it was interrupted."""
-    for (_, command), search in _searches.items():
+    for search in _searches.values():
+        if search.is_finished:
+            continue
         search.update()
-        if search.best is not None:
-            print(
-                f"Shrinking did not finish. The smallest failing case so far for {command}:", file=sys.stderr
-            )
-            print(pretty(search.best), file=sys.stderr)
+        if best := search.best:
+            heading = f"Shrinking did not finish. The smallest failing case so far for {best.command}:"
+            print(heading, format_case(best.case), sep="\n", file=sys.stderr)

@@ -14,6 +14,7 @@ import os
 import select
 import shutil
 import socket
+import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
@@ -40,7 +41,7 @@ from .responders import BARE_RESPONSE, Responder, zeros
 from .simulated import SimulatedNode, SimulatedResponder
 
 _MAX_IDLE_CHECKS: Final = 30
-"""How many times `IDLE_TIMEOUT` may expire before we disconnect a client, even if the client is busy.
+"""How many times the idle timeout may expire before we disconnect a client, even if the client is busy.
 
 If the timeout expires while the client process is running or waiting for a CPU, we wait again. Without these
 extra waits, tests could fail on a heavily loaded machine.
@@ -62,8 +63,22 @@ class Session:
         """Increases with each connection and request."""
         self.delays = 0
         """The number of responses that are being delayed. A client that waits for one is not idle."""
+        self.longest_pause = 0.0
+        """The longest time between two connections or requests, in seconds."""
+        self._latest_activity: float | None = None
         self._faults = script.faults
         self._counts: collections.Counter[tuple[str, str]] = collections.Counter()
+
+    def record_activity(self) -> None:
+        self.activity += 1
+        self.longest_pause = max(self.longest_pause, self.idle_time())
+        self._latest_activity = time.monotonic()
+
+    def idle_time(self) -> float:
+        """Return the seconds since the latest connection or request, or 0 if there has been none."""
+        if self._latest_activity is None:
+            return 0.0
+        return time.monotonic() - self._latest_activity
 
     def effects(self, service: str, message: str) -> list[Any]:
         """Count a message that is about to be sent, and return the effects of the faults that it triggers."""
@@ -119,7 +134,7 @@ class ScriptedServer:
         with self._socket, contextlib.suppress(CsError, OSError), contextlib.ExitStack() as stack:
             self._socket.setblocking(False)
             client, size = await receive_request(self._socket)
-            self._session.activity += 1
+            self._session.record_activity()
             effects = self._session.effects(self._service.name, CONNECTION)
             if refusal := _changes(effects):
                 data = status(CONNECTION_RESPONSE, refusal["error"])
@@ -231,7 +246,7 @@ class ScriptedServer:
         with contextlib.suppress(CsError):
             while (request := self._transport.receive()) is not None:
                 count += 1
-                self._session.activity += 1
+                self._session.record_activity()
                 await self._handle(request)
         return count
 
@@ -273,7 +288,7 @@ class ScriptedServer:
         self._session.delays += 1
         await trio.sleep(seconds)
         self._session.delays -= 1
-        self._session.activity += 1
+        self._session.record_activity()
 
     def _next_action(self, expected: Layout | None) -> Action:
         for index, action in enumerate(self._actions):

@@ -34,6 +34,7 @@ class RunningServer:
 
     address: str
     session: Session
+    idle_timeout: float
     connections: int = 0
     """The number of connections accepted so far."""
 
@@ -67,12 +68,14 @@ def hostile_server(
 
 @contextlib.contextmanager
 def running_server(
-    script: ServerScript, address: str | None = None, services: Services | None = None
+    script: ServerScript,
+    address: str | None = None,
+    services: Services | None = None,
+    idle_timeout: float = IDLE_TIMEOUT,
 ) -> Iterator[RunningServer]:
     """Like `hostile_server`, but also keep a record of the conversation."""
-    server = RunningServer(
-        address or f"@hostile-{os.getpid()}-{next(_server_numbers)}-{{service}}", Session(script)
-    )
+    address = address or f"@hostile-{os.getpid()}-{next(_server_numbers)}-{{service}}"
+    server = RunningServer(address, Session(script), idle_timeout)
     declarations = resolve_services(services or script.services or KNOWN_SERVICES)
     with contextlib.ExitStack() as stack:
         listeners = {}
@@ -121,7 +124,7 @@ async def _serve(
             await trio.lowlevel.wait_readable(listener)
             client, _ = listener.accept()
             server.connections += 1
-            connection = ScriptedServer(script, service, client, IDLE_TIMEOUT, server.session)
+            connection = ScriptedServer(script, service, client, server.idle_timeout, server.session)
             nursery.start_soon(connection.serve)
 
     async with trio.open_nursery() as nursery:

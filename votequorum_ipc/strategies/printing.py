@@ -30,7 +30,23 @@ class Printed:
                 positional.append(_abbreviate(value))
             elif value != field.default:
                 keywords[field.name] = _abbreviate(value)
-        printer.repr_call(type(self).__name__, positional, keywords)
+        _print_call(printer, type(self).__name__, positional, keywords)
+
+
+def _print_call(printer: Any, name: str, positional: list[Any], keywords: dict[str, Any]) -> None:
+    if hasattr(printer, "repr_call"):
+        # This lays out long calls best, but it is not part of the `_repr_pretty_` protocol.
+        printer.repr_call(name, positional, keywords)
+        return
+    arguments = [("", value) for value in positional]
+    arguments += [(f"{keyword}=", value) for keyword, value in keywords.items()]
+    printer.text(f"{name}(")
+    for index, (prefix, value) in enumerate(arguments):
+        if index:
+            printer.text(", ")
+        printer.text(prefix)
+        printer.pretty(value)
+    printer.text(")")
 
 
 class Encoded(bytes):

@@ -1,0 +1,34 @@
+/* A client that pauses between two calls, and aborts if the second one reports more than 1,000 votes.
+ *
+ * Usage: pausing MILLISECONDS|events|fail|no-calls
+ */
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include <corosync/corotypes.h>
+#include <corosync/votequorum.h>
+
+int main(int argc, char **argv)
+{
+    votequorum_handle_t handle;
+    votequorum_callbacks_t callbacks = {0};
+    struct votequorum_info info;
+
+    if (votequorum_initialize(&handle, &callbacks) != CS_OK)
+        return 1;
+    if (strcmp(argv[1], "no-calls") == 0)
+        return 0;
+    if (votequorum_trackstart(handle, 0, CS_TRACK_CHANGES) != CS_OK || strcmp(argv[1], "fail") == 0)
+        return 1;
+    if (strcmp(argv[1], "events") == 0) {
+        votequorum_dispatch(handle, CS_DISPATCH_BLOCKING);
+        return 0;
+    }
+    usleep(1000 * atoi(argv[1]));
+    if (votequorum_getinfo(handle, 0, &info) != CS_OK)
+        return 1;
+    if (info.total_votes > 1000)
+        abort();
+    return 0;
+}

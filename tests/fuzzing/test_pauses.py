@@ -1,0 +1,126 @@
+"""A client that pauses is fuzzed to its end, and an incomplete healthy run is reported."""
+
+import math
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from hypothesis import Phase, given, settings
+from hypothesis import strategies as st
+
+from fuzz import planted
+from votequorum_ipc.fuzzing import ProgramFailed, check_client, pauses
+from votequorum_ipc.strategies import ServerScript, fuzz_settings
+from votequorum_ipc.strategies.cases import Fault
+
+SOURCE = Path(__file__).parent / "own" / "pausing.c"
+
+HEALTHY = ServerScript(healthy=True)
+MANY_VOTES = ServerScript(
+    healthy=True, faults=(Fault("votequorum", "getinfo response", {"total_votes": 1001}),)
+)
+
+
+@pytest.fixture(scope="module")
+def executable(tmp_path_factory):
+    path = tmp_path_factory.mktemp("pauses") / "client"
+    if not shutil.which("gcc") or subprocess.call(["gcc", "-o", path, SOURCE, "-lvotequorum"]):
+        pytest.skip("gcc or libvotequorum-dev is not installed")
+    return path
+
+
+@pytest.fixture
+def client(executable, host, monkeypatch):
+    monkeypatch.setattr(pauses, "_pauses", {})
+    with host.namespace():
+        yield executable
+
+
+def test_healthy_server_waits_for_client(client):
+    run = check_client([client, "400"], HEALTHY)
+    assert run.sent[-1].message == "getinfo response"
+
+
+@pytest.mark.parametrize("extra", [[], ["another argument"]])
+def test_hostile_server_waits_as_in_healthy_run(client, extra):
+    check_client([client, "400"], HEALTHY)
+    with pytest.raises(ProgramFailed, match="SIGABRT"):
+        check_client([client, "400", *extra], MANY_VOTES)
+
+
+@pytest.mark.parametrize("idle_timeout", [10, math.inf])
+def test_long_idle_timeout_keeps_client(client, idle_timeout):
+    with pytest.raises(ProgramFailed, match="SIGABRT"):
+        check_client([client, "400"], MANY_VOTES, idle_timeout=idle_timeout)
+
+
+@pytest.mark.parametrize("idle_timeout", [None, 0.2])
+def test_hostile_server_disconnects_silent_client(client, idle_timeout):
+    assert check_client([client, "events"], MANY_VOTES, idle_timeout=idle_timeout).returncode == 0
+
+
+@pytest.mark.parametrize("idle_timeout", [0, -1, math.nan])
+def test_invalid_idle_timeout(idle_timeout):
+    with pytest.raises(ValueError, match="idle_timeout must be positive"):
+        check_client(["true"], HEALTHY, idle_timeout=idle_timeout)
+
+
+def test_pause_beyond_timeout_fails_healthy_run(client):
+    with pytest.raises(ProgramFailed, match="did not exit within") as failure:
+        check_client([client, "60000"], HEALTHY, timeout=0.3)
+    assert "the server was healthy" in failure.value.__notes__[0]
+
+
+@pytest.mark.slow
+def test_healthy_run_ends_an_event_loop(client):
+    """Waiting for the disconnect is not a pause, so the later runs don't wait as long."""
+    assert check_client([client, "events"], HEALTHY, timeout=3).returncode == 0
+    assert pauses.default_idle_timeout([client, "events"]) < 3
+
+
+def test_generated_healthy_script_is_a_healthy_run(client):
+    """A test that makes no healthy run of its own starts with hypothesis's simplest script."""
+
+    @settings(fuzz_settings, database=None, phases=[Phase.generate])
+    @given(st.sampled_from([HEALTHY, MANY_VOTES]))
+    def check(script):
+        check_client([client, "400"], script)
+
+    with pytest.raises(ProgramFailed, match="SIGABRT"):
+        check()
+
+
+@pytest.mark.parametrize(
+    ("mode", "warning"), [("fail", "status 1 although the server was healthy"), ("no-calls", "no response")]
+)
+def test_incomplete_healthy_run_warns(client, mode, warning):
+    with pytest.warns(RuntimeWarning, match=warning):
+        check_client([client, mode], HEALTHY)
+
+
+def test_expected_status_does_not_warn(client):
+    assert check_client([client, "fail"], HEALTHY, exit_codes=[1]).returncode == 1
+
+
+def test_client_without_handshake_is_an_error(client):
+    connect = "import socket; socket.socket(socket.AF_UNIX).connect('\\0votequorum'.ljust(108, '\\0'))"
+    with pytest.raises(RuntimeError, match=r"without (sending libqb's handshake|connecting)"):
+        check_client([sys.executable, "-IS", "-c", connect], HEALTHY)
+
+
+def recipe_for(client, mode):
+    program = planted.Program(Path("client.c"), [], [mode], [])
+    return planted.seeded(program.load_recipe(client, "shm", planted.NO_BUG), "client", 0)
+
+
+def test_recipe_fails_if_healthy_run_fails(client):
+    with pytest.raises(ProgramFailed, match="exited with status 1"):
+        recipe_for(client, "fail")()
+
+
+@pytest.mark.thorough
+def test_recipe_finds_bug_after_a_pause(client):
+    with pytest.raises(ProgramFailed, match="SIGABRT"):
+        recipe_for(client, "1000")()

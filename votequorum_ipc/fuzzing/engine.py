@@ -1,0 +1,78 @@
+"""The internals of hypothesis that the checks use, all of them optional.
+
+hypothesis has no public way to tell whether a test case is the one that it will report, to see that a test's
+own assertion has failed, or to limit the time for shrinking. If a release lacks one of these internals, the
+checks still find and report failures, but shrinking can take as long as hypothesis allows.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import inspect
+from dataclasses import dataclass
+from typing import Any
+
+from hypothesis import currently_in_test_context
+
+
+@dataclass(frozen=True)
+class EngineCase:
+    """One call of a test function by hypothesis."""
+
+    runner: Any
+    """The object that generates and shrinks the cases. Each invocation of a test has its own."""
+    is_final: bool
+    """Whether hypothesis is repeating a failure in order to report it."""
+    data: Any
+    """hypothesis's record of the case, which gets the outcome when the test function has returned."""
+
+    @property
+    def has_failed(self) -> bool:
+        return getattr(self.data, "interesting_origin", None) is not None
+
+    def stop_shrinking(self) -> None:
+        """Make hypothesis report its smallest failure when this case has finished.
+
+        Rejecting all further cases would not do: hypothesis can spend minutes on generating them, and reports
+        `Flaky` instead of the failure if it repeats a case that had another outcome before.
+        """
+        with contextlib.suppress(ImportError, AttributeError):
+            from hypothesis.internal.conjecture.engine import ExitReason
+
+            exit_with = self.runner.exit_with
+            reason = ExitReason.very_slow_shrinking
+            self.runner.test_function = lambda _data: exit_with(reason)
+
+
+def current_case() -> EngineCase | None:
+    """Return the generated case that is running, or None if there is none or we can't tell."""
+    if not currently_in_test_context():
+        return None
+    runner = _current_runner()
+    if runner is None:
+        return None
+    try:
+        from hypothesis.control import current_build_context
+
+        context = current_build_context()
+        return EngineCase(runner, context.is_final, context.data)
+    except (ImportError, AttributeError):
+        return None
+
+
+def _current_runner() -> object | None:
+    frame = inspect.currentframe()
+    while frame is not None:
+        if frame.f_code.co_name == "run_engine":
+            return frame.f_locals.get("runner")
+        frame = frame.f_back
+    return None
+
+
+def format_case(case: object) -> str:
+    """Return a case as a Python expression, laid out as hypothesis would print it if possible."""
+    try:
+        from hypothesis.vendor.pretty import pretty
+    except ImportError:
+        return repr(case)
+    return str(pretty(case))
