@@ -16,7 +16,7 @@ import warnings
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, Self, TypeVar, cast
 
-from ._runtime.backend import checkpoint
+from ._runtime.backend import can_wait, checkpoint
 from ._runtime.backend_protocol import INFINITY
 from .errors import (
     BadHandle,
@@ -132,7 +132,8 @@ class Handle(Generic[EventT]):
                 safe to call `finalize` inside an `async with` block, though.
         """
         await self._finalize()
-        await self._connection._backend.checkpoint()
+        if can_wait():
+            await self._connection._backend.checkpoint()
 
     async def _finalize(self) -> None:
         """Like `finalize`, but not a checkpoint, so a blocking call can't time out once it is done."""
@@ -141,7 +142,8 @@ class Handle(Generic[EventT]):
         self._connection.check_thread()
         try:
             self._finalized_by = threading.get_ident()
-            await self._flush()
+            if can_wait():
+                await self._flush()
             await self._connection._lifetime.aclose()
         except BaseException:
             await self._connection._lifetime.aclose()
@@ -156,10 +158,10 @@ class Handle(Generic[EventT]):
 
     async def aclose(self) -> None:
         """Like `finalize`, but do nothing if the handle has already been finalized."""
-        if self._finalized:
-            await checkpoint()
-        else:
+        if not self._finalized:
             await self.finalize()
+        elif can_wait():
+            await checkpoint()
 
     async def __aenter__(self) -> Self:
         return self

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import threading
+import time
 from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 
 from harness.backends import all_backends
 from harness.waiting import DEADLINE, eventually
+from tests.ipc.programs import in_child
 from tests.ipc.server_thread import DEFERRED, IMMEDIATE, request, threaded_server
 from tests.support import assert_no_leaks
 from votequorum_ipc import Votequorum
@@ -97,6 +100,36 @@ async def test_exit_does_not_wait_forever_for_response(monkeypatch):
         lingering.finish_at_exit()
         eventually(lambda: not server.service.clients)
         assert server.service.received == [(DEFERRED, 1)]
+
+
+async def test_interrupt_ends_wait_at_exit(monkeypatch):
+    """An exception from an atexit hook would be printed with its traceback."""
+    clock = SimpleNamespace(monotonic=lambda: 0, sleep=mock.Mock(side_effect=KeyboardInterrupt))
+    with threaded_server("shm") as server:
+        await close_with_deferred_request(server)
+        monkeypatch.setattr(lingering, "time", clock)
+        lingering.finish_at_exit()
+        clock.sleep.assert_called_once()
+
+
+@pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")
+async def test_child_releases_lingering_connection(monkeypatch):
+    """Another thread may fork while the exiting process waits for the response."""
+
+    def check():
+        assert resources.setup.socket.fileno() == -1
+
+    def fork_then_respond(_):
+        monkeypatch.undo()
+        in_child(check)
+        server.do(server.service.respond)
+
+    with threaded_server("shm") as server:
+        await close_with_deferred_request(server)
+        *_, resources = lingering._lingering
+        clock = SimpleNamespace(monotonic=time.monotonic, sleep=fork_then_respond)
+        monkeypatch.setattr(lingering, "time", clock)
+        lingering.finish_at_exit()
 
 
 async def close_with_unread_registration(vq):

@@ -103,6 +103,7 @@ def use_two_connections() -> None:
 
 async def use_async_handle() -> None:
     async with AsyncVotequorum.initialize() as vq:
+        await wait_for_any([vq.connection], 0.001)
         await vq.trackstart()
         assert isinstance(await vq.next_event(), NodelistNotification)
 

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Final, Self
 
 from .backend_protocol import INFINITY, Event, TaskGroup
 from .borrowed import BorrowedModule
-from .polling import new_epoll
+from .polling import TemporaryEpoll
 
 if TYPE_CHECKING:
     import asyncio
@@ -58,7 +58,9 @@ class _Scope:
     def cancel(self) -> None:
         """Cancel the code inside this scope as soon as it yields to the event loop."""
         # A reader callback calls this in every turn of the loop, so it must not postpone the cancellation.
-        asyncio.get_running_loop().call_soon(self._expire)
+        loop = self._task.get_loop()
+        if not loop.is_closed():
+            loop.call_soon(self._expire)
 
     def _expire(self) -> None:
         if self._task.cancelling() > self._cancelling:
@@ -83,8 +85,50 @@ class _Scope:
 
 
 def _complete(future: asyncio.Future[None]) -> None:
-    if not future.done():
+    # A program may close its loop while tasks are still waiting. Nothing can wake them any more.
+    if not future.done() and not future.get_loop().is_closed():
         future.set_result(None)
+
+
+class _Event:
+    """Like `asyncio.Event`, but `set` ignores the waiters of a closed loop."""
+
+    def __init__(self) -> None:
+        self._is_set = False
+        self._waiters: dict[asyncio.Future[None], None] = {}
+        """An ordered set, so that cancelling thousands of waiters stays fast."""
+
+    def set(self) -> None:
+        self._is_set = True
+        for future in list(self._waiters):
+            _complete(future)
+
+    def is_set(self) -> bool:
+        return self._is_set
+
+    async def wait(self) -> None:
+        if self._is_set:
+            return
+        future = asyncio.get_running_loop().create_future()
+        self._waiters[future] = None
+        try:
+            await future
+        finally:
+            del self._waiters[future]
+
+
+class _Lock:
+    """Like `asyncio.Lock`, but a task can be destroyed while it holds the lock."""
+
+    def __init__(self) -> None:
+        self._lock = asyncio.Lock()
+
+    async def __aenter__(self) -> None:
+        await self._lock.acquire()
+
+    async def __aexit__(self, *exc_info: object) -> None:
+        with contextlib.suppress(RuntimeError):  # the next waiter's loop is closed
+            self._lock.release()
 
 
 class _Edges:
@@ -142,9 +186,9 @@ def _on_activity(connections: Sequence[Any], callback: Callable[[], None]) -> It
             cleanup.enter_context(connection._notify_on_activity(callback))
         try:
             # The loop allows only one reader per file descriptor, and `_Edges` may have registered one.
-            epoll = cleanup.enter_context(new_epoll())
+            epoll = cleanup.enter_context(contextlib.closing(TemporaryEpoll()))
             for connection in connections:
-                epoll.register(connection.epoll, select.EPOLLIN)
+                epoll.register(connection.epoll.fileno(), select.EPOLLIN)
             loop.add_reader(epoll.fileno(), callback)
             cleanup.callback(loop.remove_reader, epoll.fileno())
         except OSError:
@@ -185,12 +229,12 @@ class AsyncioBackend:
 
     name: Final = "asyncio"
     edges: Final = _Edges
+    event: Final = _Event
+    lock: Final = _Lock
     unlocked: Final = contextlib.nullcontext
     resume = staticmethod(_complete)
 
     def __init__(self) -> None:
-        self.lock = asyncio.Lock
-        self.event = asyncio.Event
         self._shielded_task = _define_shielded_task()
 
     def current_task(self) -> Hashable:
@@ -259,8 +303,13 @@ class AsyncioBackend:
     @contextlib.asynccontextmanager
     async def tasks(self) -> AsyncIterator[TaskGroup]:
         with _Scope(INFINITY) as scope:
-            async with asyncio.TaskGroup() as group:
-                yield lambda function, *args: group.create_task(function(*args)), scope.cancel
+            async with contextlib.AsyncExitStack() as stack:
+                group = await stack.enter_async_context(asyncio.TaskGroup())
+                try:
+                    yield lambda function, *args: group.create_task(function(*args)), scope.cancel
+                except GeneratorExit:
+                    stack.pop_all()  # the task is being destroyed, and can't wait for its children
+                    raise
 
     async def wait_for_any(self, connections: Sequence[Any], interrupt: Event | None) -> None:
         # Child tasks would delay a cancellation by several turns of the loop. And if a `TaskGroup` is

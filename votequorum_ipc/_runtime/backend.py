@@ -90,6 +90,15 @@ def current() -> Backend:
     return run.backend
 
 
+def can_wait() -> bool:
+    """Return whether a backend is running.
+
+    Cleanup code can run without one. If a program stops its event loop while a task is pending, the garbage
+    collector throws `GeneratorExit` into that task, and reports an error if the task tries to wait.
+    """
+    return threading.get_ident() in BLOCKING_RUNS or bool(running_loops())
+
+
 def current_run_lock() -> RunLock | None:
     """Return the lock of the innermost `run_blocking` call in this thread, if there is one."""
     run = BLOCKING_RUNS.get(threading.get_ident())
@@ -158,8 +167,11 @@ async def shielded(seconds: float, function: Callable[..., Coroutine[Any, Any, o
     """Run `function(*args)` for at most `seconds`, shielded from cancellation.
 
     If the caller is cancelled in the meantime, trio delivers the cancellation at the next checkpoint. Under
-    asyncio, this function raises `CancelledError` once `function` has finished.
+    asyncio, this function raises `CancelledError` once `function` has finished. Does nothing unless we
+    `can_wait`.
     """
+    if not can_wait():
+        return
     backend = current()
 
     async def run_with_timeout() -> None:

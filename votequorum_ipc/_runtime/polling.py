@@ -29,6 +29,22 @@ def new_epoll() -> select.epoll:
     return epoll
 
 
+class TemporaryEpoll:
+    """An epoll object that belongs to no connection. A forked child closes its copy."""
+
+    @delays_fork
+    def __init__(self) -> None:
+        epoll = new_epoll()
+        self.fileno = epoll.fileno
+        self.register = epoll.register
+        self._epoll = epoll
+        close_in_child(self)
+
+    @delays_fork
+    def close(self) -> None:
+        self._epoll.close()
+
+
 class Poller(Protocol):
     """The part of `select.poll` that the blocking backend uses."""
 

@@ -14,6 +14,7 @@ import select
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
+from .._runtime.backend import can_wait
 from .._runtime.backend_protocol import Backend, Edges
 from ..errors import BadHandle, CsError, TooBig
 from ..types import TransportName
@@ -426,7 +427,8 @@ class Connection:
             BadHandle: The connection belongs to another thread.
         """
         await self._lifetime.aclose()
-        await self._backend.checkpoint()
+        if can_wait():
+            await self._backend.checkpoint()
 
     async def __aenter__(self) -> Connection:
         return self

@@ -18,7 +18,7 @@ import enum
 import sys
 import threading
 import warnings
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Final
 
 from .._runtime.backend import current_run_lock, shielded, sleep
@@ -100,6 +100,12 @@ class Lifetime:
         """Return whether the connection is open, and the calling thread may use it."""
         notice_fork()
         return self.state is OPEN and (self.run_lock is not None or threading.get_ident() == self._thread)
+
+    def is_shared_with(self, threads: Collection[int | None]) -> bool:
+        """Return whether one of these threads may use the connection."""
+        if self.run_lock is not None:
+            return bool(threads)
+        return self._thread in threads
 
     def check_open(self) -> None:
         """Raise `BadHandle` if the connection is closed or belongs to another thread or process."""
@@ -277,10 +283,9 @@ def _close_at_exit() -> None:
 
     If another thread could still be using a connection, we leave it for the kernel to close.
     """
-    notice_fork()
+    other_threads = {thread.ident for thread in threading.enumerate()} - {threading.get_ident()}
     for lifetime in list(_open):
-        may_be_in_use = lifetime.run_lock is not None and threading.active_count() > 1
-        if may_be_in_use or not lifetime.is_accessible():
+        if lifetime.is_shared_with(other_threads):
             continue
         try:
             lifetime.close_leaked()

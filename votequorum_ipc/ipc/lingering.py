@@ -68,6 +68,8 @@ def finish_at_exit() -> None:
         resources, exchange = _lingering.popitem()
         try:
             _wait_and_roll_back(resources, exchange, start)
+        except KeyboardInterrupt:
+            return  # the user doesn't want to wait
         finally:
             _release(resources, exchange)
 
