@@ -22,7 +22,7 @@ from dataclasses import replace
 from inspect import isawaitable
 from typing import TYPE_CHECKING, Final, NoReturn
 
-from .._runtime.backend import current_time, move_on_after
+from .._runtime.backend import move_on_after
 from .._runtime.tasks import run_with_background_task
 from .._util.printing import printable
 from ..errors import Access, CsError, Library, MessageError, QueueFull, Timeout, TryAgain
@@ -32,7 +32,6 @@ from ..node.services import REFUSALS, ReconnectBackoff
 from .device import QuorumDevice, View
 from .lease import Lease
 from .record import Ballot, recording
-from .schedule import MAX_VOTE_AGE
 
 if TYPE_CHECKING:
     import trio
@@ -169,11 +168,14 @@ class _VotingLoop:
         """
         cancel_reason = LATE
         connection_error: CsError | None = None
+        has_decided = False
 
-        async def decide() -> tuple[Ballot, float]:
+        async def decide_and_cast() -> Ballot:
+            nonlocal has_decided
             ballot = await self._call_vote(view)
-            # Read the clock now, before another task has a chance to block the event loop.
-            return ballot, current_time()
+            has_decided = True
+            # Don't wait for the other task to exit first. In a slow event loop, the vote would be too old.
+            return await self._cast(ballot, view)
 
         async def watch_membership(cancel_decision: Callable[[], object]) -> None:
             nonlocal cancel_reason, connection_error
@@ -183,16 +185,15 @@ class _VotingLoop:
                 except CsError as error:
                     connection_error = error
                 cancel_reason = CHANGED
-            cancel_decision()
+            if not has_decided:
+                cancel_decision()
 
-        decision = await run_with_background_task(decide, watch_membership)
+        ballot = await run_with_background_task(decide_and_cast, watch_membership)
         if connection_error is not None:
             raise connection_error
-        if decision is None:
+        if ballot is None:
             return Ballot(None, cancel_reason, view.ring_id)
-        ballot, decided_at = decision
-        deadline = min(view.deadline, decided_at + MAX_VOTE_AGE)
-        return await self._cast(ballot, replace(view, deadline=deadline))
+        return ballot
 
     async def _call_vote(self, view: View) -> Ballot:
         try:
