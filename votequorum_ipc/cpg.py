@@ -24,8 +24,9 @@ from collections.abc import Awaitable, Callable, Collection, Iterator
 from typing import Any, Final, TypeVar
 
 from ._echoes import Echoes
-from ._runtime.backend import move_on_after, sleep
+from ._runtime.backend import move_on_after
 from ._runtime.backend_protocol import INFINITY
+from ._runtime.silence import sleep_for_daemon
 from .errors import (
     BadHandle,
     Busy,
@@ -490,7 +491,7 @@ class Cpg(Handle[CpgEvent]):
             try:
                 return await call(*args)
             except (TryAgain, Busy):  # Busy means that the join has not completed yet.
-                await sleep(backoff.pause())
+                await sleep_for_daemon(backoff.pause())
 
     # --- events ---
 

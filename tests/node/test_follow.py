@@ -19,6 +19,7 @@ from harness.waiting import DEADLINE, eventually
 from tests.conftest import StartDaemon
 from votequorum_ipc import (
     BadHandle,
+    BeingDecided,
     Cfg,
     Change,
     Cmap,
@@ -211,6 +212,14 @@ async def test_quorum_is_unknown_while_token_is_lost(
         assert (lost.quorate, lost.being_decided) == (False, True)
         cluster.reform(1)
         assert (await follower.read(DEADLINE)).quorate
+
+
+@pytest.mark.parametrize("options", [{}, {"provider": ""}], ids=["votequorum", "no provider"])
+async def test_lost_token_raises_being_decided(autojump_clock: trio.testing.MockClock, options: Any) -> None:
+    async with simulated_cluster(2, **options) as cluster:
+        cluster.set_statistic(1, "stats.srp.time_since_token_last_received", 9000)
+        with pytest.raises(BeingDecided, match="decision has been pending"):
+            await cluster_status(cluster.address(1))
 
 
 async def test_new_membership_is_not_mistaken_for_token_loss(

@@ -15,7 +15,7 @@ def liveness():
     liveness.failover = FailoverTimes.of({})
     liveness.on_query(0)
     liveness.on_response(0, suspended=0)
-    liveness.on_result(0)
+    liveness.on_result(0, confirmed_at=0)
     return liveness
 
 
@@ -58,7 +58,7 @@ def test_idle_time_does_not_count_as_hang(liveness):
 def test_grace_period_grows_if_daemon_is_slow(liveness):
     delays = [liveness.on_cancel(now, is_silent=False) for now in range(10, 80, 10)]
     assert delays == pytest.approx([0.05, 0.1, 0.2, 0.4, 0.8, 1.55, 1.55])
-    liveness.on_result(80)
+    liveness.on_result(80, confirmed_at=80)
     assert liveness.on_cancel(81, is_silent=False) == pytest.approx(GRACE_PERIOD)
 
 
@@ -101,7 +101,15 @@ def test_long_hang_or_system_suspend_is_detected(liveness, timed_out, now, suspe
     """The node counts as absent if the gap is longer than the token timeout."""
     if timed_out:
         liveness.on_timeout(2.5)
-    assert liveness.on_response(now, suspended) == absent
+    assert (liveness.on_response(now, suspended) is not None) == absent
+
+
+@pytest.mark.parametrize(("timeouts", "resumed_at"), [(1, None), (2, None), (3, 8)])
+def test_idle_time_is_not_part_of_a_hang(liveness, timeouts, resumed_at):
+    """corosync records its pauses, so only the silence that the watcher has observed counts."""
+    for number in range(timeouts):
+        liveness.on_timeout(liveness.on_query(1 + 1.5 * number))
+    assert liveness.on_response(100, suspended=0, knows_pauses=True) == resumed_at
 
 
 def test_cached_status_expires_during_system_suspend(liveness):

@@ -9,6 +9,7 @@ import trio.testing
 from harness.daemon import Daemon
 from tests.support import assert_no_leaks
 from votequorum_ipc import Access, BadHandle, Cfg, InvalidParam, Library
+from votequorum_ipc.daemon.services.cfg import CfgService
 from votequorum_ipc.node.services import ReconnectBackoff, Reconnecting, Services
 from votequorum_ipc.testing import simulated_cluster
 
@@ -29,17 +30,23 @@ async def test_call_reconnects_after_restart() -> None:
 
 
 async def test_stalled_calls_retry_on_new_connection(
-    autojump_clock: trio.testing.MockClock,
+    autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """While nodes synchronize, corosync doesn't respond on connections that were already open."""
     async with simulated_cluster(1) as cluster:
         services = Services(cluster.address(1))
         old: list[Cfg] = []
+        clients = []
+
+        def defers_first_client(_: CfgService, client: object) -> bool:
+            clients.append(client)
+            return client is clients[0]
+
+        await services.cfg.call(Cfg.local_get)
+        monkeypatch.setattr(CfgService, "is_paused_for", defers_first_client)
 
         async def held_back(cfg: Cfg) -> int:
             old.append(cfg)
-            if cfg is old[0]:
-                await trio.sleep_forever()
             return await cfg.local_get()
 
         async def ask() -> None:

@@ -3,6 +3,7 @@
 import asyncio
 import inspect
 import math
+import re
 from unittest import mock
 
 import pytest
@@ -26,7 +27,9 @@ from votequorum_ipc import (
     watch_quorum,
 )
 from votequorum_ipc._runtime import backend
+from votequorum_ipc.daemon.services.cmap import CmapService
 from votequorum_ipc.daemon.services.quorum import QuorumService
+from votequorum_ipc.ipc import wait_for_any
 from votequorum_ipc.node.follow import Follower
 from votequorum_ipc.testing import simulated_cluster, simulated_cluster_in_thread
 
@@ -96,7 +99,7 @@ async def test_crash_is_reported_after_a_cancelled_query(autojump_clock, cluster
     assert isinstance(view.error, Library)
 
 
-@pytest.mark.parametrize(("timeout", "interval"), [(0, 5), (1, 0)])
+@pytest.mark.parametrize(("timeout", "interval"), [(0, 5), (1, 0), (1.4, 0)])
 async def test_hang_after_restart_is_not_delayed(autojump_clock, cluster, watcher, timeout, interval):
     """The first call finds the connection closed. Reconnecting must not restart the timeout of its query."""
     cluster.kill(1)
@@ -106,6 +109,32 @@ async def test_hang_after_restart_is_not_delayed(autojump_clock, cluster, watche
     view = await Poller(watcher, timeout, interval).next_view(within=60)
     assert isinstance(view.error, Timeout)
     assert trio.current_time() - started_at <= 1.5 + 2 * interval + 0.25
+
+
+async def test_timeout_names_the_duration_that_applied(autojump_clock):
+    """The query begins with the timeout for a short token timeout, and then has to reconnect."""
+    async with simulated_cluster(2, token=500) as cluster, watch_quorum(cluster.address(1)) as watcher:
+        await watcher.current()
+        cluster.kill(1)
+        cluster.up(1)
+        cluster.pause(1)
+        for _ in range(2):
+            started_at = trio.current_time()
+            view = await watcher.current()
+            named = float(re.search(r"within (\S+) s", view.reason)[1])
+            assert named == pytest.approx(trio.current_time() - started_at, abs=0.05)
+
+
+async def test_restart_after_hung_connect_is_no_alarm(autojump_clock, cluster, monkeypatch):
+    """The connections that the first query has left open are dead by the time of the second."""
+    async with watch_quorum(cluster.address(1)) as watcher:
+        with monkeypatch.context() as patch:
+            patch.setattr(CmapService, "is_paused_for", lambda self, client: True)
+            assert isinstance((await watcher.current()).error, Timeout)
+        cluster.kill(1)
+        cluster.up(1)
+        await trio.sleep(10)
+        assert (await watcher.current()).quorate
 
 
 async def test_retried_query_does_not_return_an_old_view(autojump_clock, cluster, monkeypatch):
@@ -258,7 +287,13 @@ async def test_watcher_recovers_from_cancelled_connect(autojump_clock, cluster, 
 @pytest.mark.parametrize("patience", [1.5, 30])
 async def test_hang_while_connecting_is_detected(autojump_clock, cluster, monkeypatch, patience):
     """The connections that opened before the hang are no sign that corosync still responds."""
-    monkeypatch.setattr(Follower, "_connect_cmap", hang)
+    initialize = Cmap.initialize
+
+    def pause_and_initialize(**options):
+        cluster.pause(1)
+        return initialize(**options)
+
+    monkeypatch.setattr(Cmap, "initialize", pause_and_initialize)
     async with watch_quorum(cluster.address(1), patience=patience) as watcher:
         poller = Poller(watcher, 0)
         assert isinstance((await poller.next_view(within=patience + 4 * INTERVAL)).error, Timeout)
@@ -267,7 +302,7 @@ async def test_hang_while_connecting_is_detected(autojump_clock, cluster, monkey
 
 async def test_polling_detects_hang_during_watcher_setup(autojump_clock, cluster, monkeypatch):
     """Every attempt makes some progress, so the grace period grows until it equals the timeout."""
-    monkeypatch.setattr(Cmap, "track_add", hang)
+    monkeypatch.setattr(CmapService, "is_paused_for", lambda self, client: True)
     async with watch_quorum(cluster.address(1)) as watcher:
         assert isinstance((await Poller(watcher, 0).next_view(within=10)).error, Timeout)
 
@@ -381,3 +416,48 @@ async def test_watcher_explains_why_quorum_is_missing(autojump_clock, cluster, w
     cluster.kill(1)
     view = await watcher.current()
     assert (view.quorate, view.reason) == (None, str(view.error))
+
+
+# --- Cancellation under asyncio ---
+
+
+@pytest.mark.parametrize("turns", [2, 6, 12, 24, 48, 400])
+def test_anext_can_follow_unawaited_cancel(threaded_cluster, turns):
+    """A loop around `asyncio.wait` cancels the loser, and doesn't wait for it. It may be connecting."""
+
+    async def main():
+        async with watch_quorum(threaded_cluster.address(1), patience=DEADLINE) as watcher:
+            calls = []
+            for _ in range(4):
+                calls.append(asyncio.ensure_future(anext(watcher)))
+                for _ in range(turns):
+                    await asyncio.sleep(0)
+                calls[-1].cancel()
+            return await asyncio.gather(*calls, return_exceptions=True)
+
+    assert not [result for result in asyncio.run(main()) if isinstance(result, Exception)]
+
+
+def test_cancelled_wait_ends_in_one_turn(threaded_cluster):
+    async def main():
+        async with Votequorum.initialize(address=threaded_cluster.address(1)) as votequorum:
+            wait = asyncio.create_task(wait_for_any([votequorum.connection]))
+            await asyncio.sleep(0)
+            wait.cancel()
+            await asyncio.sleep(0)
+            assert wait.cancelled()
+
+    asyncio.run(main())
+
+
+def test_own_timeout_keeps_callers_cancellation():
+    """anyio recognizes its `CancelledError` by the message, and lets any other one escape."""
+
+    async def main():
+        asyncio.get_running_loop().call_soon(asyncio.current_task().cancel, "from the caller")
+        with backend.move_on_after(math.inf) as scope:
+            scope.cancel()
+            await asyncio.sleep(0)
+
+    with pytest.raises(asyncio.CancelledError, match="from the caller"):
+        asyncio.run(main())

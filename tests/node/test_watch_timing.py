@@ -43,10 +43,6 @@ def attempts(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     return times
 
 
-async def hang_for_ever(*_: Any, **__: Any) -> None:
-    await trio.sleep_forever()
-
-
 def assert_exponential_backoff(attempts: list[float]) -> None:
     """Check that the delay doubles from 40 ms up to one second, less up to 50% of jitter."""
     pauses = [later - earlier for earlier, later in pairwise(attempts)]
@@ -107,7 +103,7 @@ async def test_hang_detected_within_default_timeout(
 ) -> None:
     async with simulated_cluster(3) as cluster, watch_quorum(cluster.address(1)) as watcher:
         await anext(watcher)
-        monkeypatch.setattr(Votequorum, "getinfo_all", hang_for_ever)
+        cluster.pause(1)
         since = trio.current_time()
         view = await anext(watcher)
         assert (view.state, type(view.error), view.changes) == (QuorumState.UNKNOWN, Timeout, ())
@@ -193,37 +189,35 @@ async def test_iterator_does_not_get_quorum_from_an_old_query(autojump_clock, mo
 async def test_quorum_is_not_trusted_right_after_a_hang(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """After a hang, quorum counts only once the other nodes would have noticed the absence."""
-    getinfo_all, answers = Votequorum.getinfo_all, trio.Event()
+    """After a hang, quorum counts only once the other nodes would have noticed the absence.
 
-    async def hang(*args: Any, **options: Any) -> Any:
-        await answers.wait()
-        return await getinfo_all(*args, **options)
-
+    This is for corosync 2, which has no statistics.
+    """
     async with simulated_cluster(3) as cluster, watch_quorum(cluster.address(1)) as watcher:
         assert (await anext(watcher)).state is QuorumState.QUORATE
-        monkeypatch.setattr(Votequorum, "getinfo_all", hang)
+        monkeypatch.setattr(RingCheck, "_read_statistics", mock.AsyncMock(return_value={}))
+        cluster.pause(1)
         assert isinstance((await anext(watcher)).error, Timeout)
         await trio.sleep(5)
-        monkeypatch.setattr(RingCheck, "_read_counter", mock.AsyncMock(return_value=None))  # as in corosync 2
-        answers.set()
+        cluster.resume(1)
+        await trio.testing.wait_all_tasks_blocked()
         woken, since = await watcher.current(), trio.current_time()
         assert isinstance(woken.error, BeingDecided)
         assert (await anext(watcher)).state is QuorumState.QUORATE
         assert trio.current_time() - since >= watcher.failover.token
 
 
-async def test_cancelled_query_is_retried_immediately(
-    autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_cancelled_query_is_retried_immediately(autojump_clock: trio.testing.MockClock) -> None:
     """After a cancelled iteration, the next one reports the pending change without any delay."""
     async with simulated_cluster(3) as cluster, watch_quorum(cluster.address(1)) as watcher:
         await anext(watcher)
-        with monkeypatch.context() as patched:
-            patched.setattr(Votequorum, "getinfo_all", hang_for_ever)
-            cluster.partition({1})
-            with trio.move_on_after(0.5):
-                pytest.fail(f"{await anext(watcher)}")
+        cluster.partition({1})
+        await trio.testing.wait_all_tasks_blocked()
+        cluster.pause(1)
+        with trio.move_on_after(0.5):
+            pytest.fail(f"{await anext(watcher)}")
+        cluster.resume(1)
+        await trio.testing.wait_all_tasks_blocked()
         since = trio.current_time()
         view = await anext(watcher)
         assert (view.state, trio.current_time()) == (QuorumState.NOT_QUORATE, since)

@@ -69,7 +69,7 @@ def test_seeds_give_different_traces() -> None:
 FOUND_AT = {
     "a view keeps the last known state": 1,
     "announcements during a query are not seen": 0,
-    "a status mixes two moments": 23_000_074,
+    "a status mixes two moments": 32,
     "every seventh change is lost": 52,
     "a change is reported twice": 5,
     "a cancelled query loses changes": 47,
@@ -77,7 +77,7 @@ FOUND_AT = {
     "a daemon without a provider is trusted": 52,
     "a lost daemon is not looked for again": 50,
     "the loss of quorum is reported one view late": 24,
-    "a vote for one ring is cast for another": 3,
+    "a vote for one ring is cast for another": 0,
     "a decision that fails is a yes": 55,
     "a device leaves its vote behind": 3,
     "a device that once said yes keeps voting": 3,

@@ -76,7 +76,7 @@ class QuorumWatcher(Iterator[QuorumView]):
         """Return the next view. The first call returns immediately, and later calls wait for a change.
 
         Any timeout works, including 0: repeated calls detect the same changes and failures as one long call.
-        If a query is due when the timeout expires, it gets 50 ms to complete.
+        A call can overrun its timeout by 50 ms, or by `patience` plus 0.2 s if corosync is hung or slow.
 
         Raises:
             Timeout: If nothing changes within `timeout` seconds.
@@ -126,7 +126,7 @@ def watch_quorum(
     ```python
     with watch_quorum() as watcher:
         for view in watcher:
-            if not view.state:
+            if not view.quorate:
                 stop_services()
     ```
 

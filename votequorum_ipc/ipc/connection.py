@@ -12,10 +12,12 @@ from __future__ import annotations
 import contextlib
 import select
 import sys
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from functools import partial
 
 from .._runtime.backend import can_wait
 from .._runtime.backend_protocol import Backend, Edges
+from .._runtime.silence import is_silence_limited, wait_for_daemon
 from ..errors import BadHandle, CsError, TooBig
 from ..types import TransportName
 from .exchange import CallbackWaiter, PendingCall, Undo, Waiter
@@ -117,7 +119,7 @@ class Connection:
             call.deferred = True
         try:
             self._waiting.start(call)
-            await self._waiting.wait(call)
+            await self._wait_for(call)
         except BaseException:
             self._abandon([call])
             raise
@@ -186,7 +188,7 @@ class Connection:
             self._exchange.queue(calls)
             for call in calls:  # the list grows when the first response arrives
                 self._waiting.send()
-                await self._waiting.wait(call)
+                await self._wait_for(call)
                 if call.error is not None:
                     raise call.error
         except BaseException:
@@ -211,7 +213,7 @@ class Connection:
         probe_call.wanted = False
         try:
             self._waiting.send([call, probe_call])
-            await self._waiting.wait(call)
+            await self._wait_for(call)
         except BaseException:
             self._abandon([call])
             raise
@@ -243,13 +245,27 @@ class Connection:
         try:
             self._waiting.send(calls)
             # Calls normally complete in order, so waiting for the last one is usually enough.
-            await self._waiting.wait(calls[-1])
+            await self._wait_for(calls[-1])
             for call in calls:
                 if not call.ready:
-                    await self._waiting.wait(call)
+                    await self._wait_for(call)
         except BaseException:
             self._abandon(calls)
             raise
+
+    def _wait_for(self, call: PendingCall) -> Awaitable[None]:
+        """Wait until `call` is ready. This is a regular function, to save a coroutine on every request."""
+        if not is_silence_limited():
+            return self._waiting.wait(call)
+        return wait_for_daemon(partial(self._missing_response, call), partial(self._waiting.wait, call))
+
+    def _missing_response(self, call: PendingCall) -> PendingCall | None:
+        """Return the call that the daemon has to answer next, or None if `call` is ready."""
+        if not call.ready:
+            self._waiting.poll()
+        if call.ready:
+            return None
+        return self._exchange.oldest_unanswered() or call
 
     def _abandon(self, calls: Iterable[PendingCall]) -> None:
         for call in calls:

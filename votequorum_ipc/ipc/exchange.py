@@ -172,6 +172,10 @@ class Exchange:
         """Return whether a request has been sent and not answered yet."""
         return bool(self._unanswered)
 
+    def oldest_unanswered(self) -> PendingCall | None:
+        """Return the call that the next response belongs to, if any."""
+        return self._unanswered[0] if self._unanswered else None
+
     def is_idle(self) -> bool:
         """Return whether no request is queued or unanswered."""
         return not (self._unsent or self._unanswered)

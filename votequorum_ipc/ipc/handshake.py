@@ -11,6 +11,7 @@ See libqb's lib/ipc_setup.c and `protocol_specs/libqb-ipc.md`.
 from __future__ import annotations
 
 import contextlib
+import functools
 import os
 import socket
 from collections.abc import Collection
@@ -18,6 +19,8 @@ from typing import Any, Final, NamedTuple
 
 from .._runtime.backend import current
 from .._runtime.forking import close_in_child, delays_fork
+from .._runtime.polling import new_poller
+from .._runtime.silence import is_silence_limited, wait_for_daemon
 from ..addresses import KNOWN_SERVICES, Address, locate
 from ..errors import CsError, Library, TooBig, error_from_errno, is_system_error
 from ..ring.sockets import Credentials, credentials, receive_all, send_all
@@ -82,7 +85,7 @@ async def set_up(
             sock.set_inheritable(False)
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
             await send_all(sock, CONNECTION_REQUEST.encode(max_msg_size=max_msg_size), backend.wait_writable)
-            raw = await receive_all(sock, CONNECTION_RESPONSE.least_size, backend.wait_readable, check_sender)
+            raw = await receive_all(sock, CONNECTION_RESPONSE.least_size, _wait_for_response, check_sender)
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 0)
         except OSError as error:
             if not is_system_error(error):
@@ -103,6 +106,17 @@ async def set_up(
             )
         cleanup.pop_all()
     return Setup(service, sock, servers[-1], response)
+
+
+async def _wait_for_response(sock: socket.socket) -> None:
+    def is_missing() -> bool:
+        return not new_poller([sock.fileno()]).poll(0)
+
+    wait = functools.partial(current().wait_readable, sock)
+    if is_silence_limited():
+        await wait_for_daemon(is_missing, wait)
+    else:
+        await wait()
 
 
 def _open(service: str, address: str | os.PathLike[str] | None) -> tuple[socket.socket, str]:

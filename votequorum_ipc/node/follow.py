@@ -24,10 +24,11 @@ from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from dataclasses import replace
 from typing import Any, Final, TypeVar
 
-from .._runtime.backend import current_time, move_on_after, sleep
+from .._runtime.backend import current_time, sleep
 from .._runtime.backend_protocol import Event
+from .._runtime.silence import move_on_after_silence
 from ..cmap import Cmap
-from ..errors import CsError, InvalidParam, Library, NotExist, NotSupported, QueueFull, TryAgain
+from ..errors import BeingDecided, CsError, InvalidParam, Library, NotExist, NotSupported, QueueFull, TryAgain
 from ..handle import Handle
 from ..ipc import Address, let_servers_end, sibling, wait_for_any
 from ..ipc.handshake import nothing_listens
@@ -45,6 +46,7 @@ from ..types import (
 )
 from ..votequorum import Votequorum
 from .announced import STATUS_KEYS, Announced
+from .explain import why_undecided
 from .failover import TIMEOUT_KEYS, TIMEOUT_PREFIXES, FailoverTimes
 from .nodelist import PREFIX
 from .ring_check import RingCheck
@@ -63,7 +65,7 @@ _MAX_BACKLOG: Final = 4000
 """Maximum number of notifications that one query reads. This is enough for 1000 membership changes,
 and reading that many takes 0.2 s."""
 
-# The retry limit and delay (in seconds) for queries that get inconsistent responses.
+# The retry limit and delay (in seconds) for queries whose responses can't be used.
 _MAX_ATTEMPTS: Final = 50
 _RETRY_DELAY: Final = 0.02
 
@@ -71,6 +73,11 @@ _BUSY_RETRY_DELAY: Final = 0.1
 """Seconds before a query is retried if the daemon is busy."""
 
 _INCONSISTENT: Final = "the daemon's responses are inconsistent because the cluster is changing; try again"
+
+TOO_LATE: Final = (
+    "corosync responds, but this program reads the responses too late to trust them; "
+    "its event loop is blocked, or the machine is overloaded"
+)
 
 
 class Follower:
@@ -86,15 +93,16 @@ class Follower:
         self.services = services
         self.inconsistent = False
         """Whether the responses to the last query contradicted each other."""
+        self.is_late = False
+        """Whether the responses to the last query were too old by the time that we had read them."""
+        self.confirmed_at = -math.inf
+        """A time after which corosync has confirmed the last status without a pending decision."""
         self.is_superseded = False
         """Whether notifications arrived while `poll` was reading its last status with a pending decision."""
-        self.has_responded = False
-        """Whether the daemon has completed a handshake during the latest `connect` call."""
         self.ring_check = RingCheck(services)
         self._record = record
         self._announced: Announced
-        self._count_before_read = 0
-        """The number of notifications received before the current `read` started."""
+        self._has_quorum_model_1 = False
         self._connections = contextlib.AsyncExitStack()
         self._quorum: Quorum | None = None
         self._votequorum: Votequorum | None = None
@@ -122,14 +130,12 @@ class Follower:
             TryAgain: If the daemon is still starting.
             CsError: If `votequorum_ipc.ipc.connect` fails for any other reason.
         """
-        self.has_responded = False
         for timeout in ATTEMPT_TIMEOUTS:
-            with move_on_after(timeout):
+            with move_on_after_silence(timeout):
                 await self._connect()
                 return
 
     async def _track(self, handle: HandleT) -> HandleT:
-        self.has_responded = True
         async with contextlib.AsyncExitStack() as stack:
             stack.push_async_exit(handle)
             await handle.trackstart()
@@ -164,11 +170,13 @@ class Follower:
     async def _initialize_quorum(self, address: Address) -> Quorum:
         server_uids = self.services.server_uids
         try:
-            return await Quorum.initialize(address=address, server_uids=server_uids)
+            quorum = await Quorum.initialize(address=address, server_uids=server_uids)
         except (NotSupported, InvalidParam):
             # Model 1 requires corosync 3.1.0 or later. Fall back to model 0, which doesn't report which nodes
             # joined and left.
             return await Quorum.initialize(model=0, address=address, server_uids=server_uids)
+        self._has_quorum_model_1 = True
+        return quorum
 
     async def _connect_cmap(self) -> dict[str, Value]:
         """Connect to cmap, and start tracking the node list and the timeouts.
@@ -181,7 +189,6 @@ class Follower:
             cmap = await stack.enter_async_context(
                 Cmap.initialize(address=address, server_uids=self.services.server_uids)
             )
-            self.has_responded = True
             for prefix in (PREFIX, *TIMEOUT_PREFIXES):
                 await cmap.track_add(prefix, ALL_TRACK_TYPES)
             keys = await cmap.items(PREFIX)
@@ -203,9 +210,14 @@ class Follower:
         return math.inf
 
     @property
+    def knows_pauses(self) -> bool:
+        """Whether we can read corosync's own record of its pauses. Any version with model 1 keeps one."""
+        return self._has_quorum_model_1 and self.ring_check.is_informed
+
+    @property
     def retry_delay(self) -> float:
         """How long to wait after `poll` has raised `TryAgain`, in seconds."""
-        if self.inconsistent:
+        if self.inconsistent or self.is_late:
             return _RETRY_DELAY
         return _BUSY_RETRY_DELAY
 
@@ -232,6 +244,13 @@ class Follower:
     def has_news(self) -> bool:
         """Return whether a notification has arrived or a connection has closed."""
         return any(handle.connection.has_news() for handle in self._handles())
+
+    def is_disconnected(self) -> bool:
+        """Return whether the daemon has closed a connection, even if some notifications are still unread."""
+        for handle in self._handles():
+            with contextlib.suppress(Library):
+                handle.connection.queued_events()
+        return any(handle.connection._exchange.error is not None for handle in self._handles())
 
     def is_silent(self) -> bool:
         """Return whether the daemon has sent nothing, although it owes a response to a cancelled query."""
@@ -288,48 +307,68 @@ class Follower:
         Raises:
             TryAgain: If the daemon is busy, or its responses are still inconsistent after about one second of
                 retries.
+            BeingDecided: If there is no `decided_within`, and the token stays lost for about ten seconds.
             BadHandle: If called from the wrong thread or after a fork.
             CsError: If the connection to the daemon is lost. Treat any error not listed above this way.
         """
         started_at = current_time()
-        self._count_before_read = self._announced.count
-        await self._catch_up()
-        if decided_within < math.inf:
-            decided_within = min(decided_within, self.decision_limit)
-        with move_on_after(decided_within):
-            return await self._read_decided()
-        if self.inconsistent:
-            return await self._read_decided()
-        self._undecided_since = min(self._undecided_since, started_at)
-        # We also end up here if corosync is hung. In that case the next call blocks too, so we won't wrongly
-        # report that a decision is pending.
-        return await self._read_undecided()
+        remaining = decided_within
+        retries = 0
+        while True:
+            try:
+                status = await self.poll(max(remaining, _TOKEN_POLL_INTERVAL))
+            except TryAgain:
+                retries += 1
+                if retries >= _MAX_ATTEMPTS or not (self.inconsistent or self.is_late):
+                    raise
+                await sleep(_RETRY_DELAY)
+                continue
+            if not status.being_decided:
+                return status
 
-    async def poll(self, deferred_after: float) -> ClusterStatus:
+            if decided_within < math.inf:
+                remaining = started_at + min(decided_within, self.decision_limit) - current_time()
+                if remaining <= 0:
+                    return status
+            if self.is_superseded:
+                continue
+            if self._announced.undecided:
+                await self.wait(remaining)
+                continue
+            # No notification announces the return of the token.
+            retries += 1
+            if retries >= _MAX_ATTEMPTS and decided_within == math.inf:
+                raise BeingDecided(why_undecided(status))
+            await self.wait(min(remaining, _TOKEN_POLL_INTERVAL))
+
+    async def poll(self, deferred_after: float, max_age: float = math.inf) -> ClusterStatus:
         """Like `read`, but make only one attempt, and don't wait for a pending quorum decision.
 
         Args:
-            deferred_after: If a request takes this many seconds, assume that corosync has deferred it because
-                the nodes have just begun to synchronize.
+            deferred_after: If corosync is silent for this many seconds, assume that it has deferred a request
+                because the nodes have just begun to synchronize.
+            max_age: How long ago corosync may have confirmed the status when we return it, in seconds. The
+                token timeout is a limit too.
 
         Raises:
-            TryAgain: If the daemon is busy, or its responses are inconsistent. See `retry_delay`.
+            TryAgain: If the daemon is busy, or its responses are `inconsistent`, or it `is_late`. See
+                `retry_delay`.
         """
         started_at = current_time()
-        self._count_before_read = self._announced.count
         self.inconsistent = False
+        self.is_late = False
         await self._catch_up()
         count_before_attempt = self._announced.count
         if self._votequorum is None:
             # Without votequorum, nothing responds during synchronization, so it looks like a hang.
             deferred_after = math.inf
-        with move_on_after(deferred_after) as scope:
-            status = await self._attempt()
+        with move_on_after_silence(deferred_after) as scope:
+            status = await self._attempt(max_age)
             if status is not None:
                 return status
-        if self.inconsistent or self._votequorum is None:
-            raise TryAgain(_INCONSISTENT)
         self._undecided_since = min(self._undecided_since, started_at)
+        # We also get here if corosync is hung. In that case the next call blocks too, so we won't wrongly
+        # report that a decision is pending.
         status = await self._read_undecided()
         self._is_deferring = scope.cancelled_caught
         self.is_superseded = self._announced.count > count_before_attempt
@@ -339,39 +378,26 @@ class Follower:
         """Treat the next status as the first one, and record no changes until it has been read."""
         self._announced.started = False
 
-    async def _read_decided(self) -> ClusterStatus:
-        self.inconsistent = False
-        for _ in range(_MAX_ATTEMPTS):
-            await self._catch_up()
-            while self._announced.undecided:
-                await self.wait()
-                await self._catch_up()
-            status = await self._attempt()
-            if status is not None:
-                return status
-            if self.inconsistent:
-                await sleep(_RETRY_DELAY)
-            else:
-                await self.wait(_TOKEN_POLL_INTERVAL)
-        raise TryAgain(_INCONSISTENT)
-
-    async def _attempt(self) -> ClusterStatus | None:
-        """Return the status, or None if the responses are `inconsistent` or the decision can't be trusted."""
+    async def _attempt(self, max_age: float) -> ClusterStatus | None:
+        """Return the status, or None if the decision can't be trusted. Raises `TryAgain` like `poll`."""
         if self._announced.undecided:
             return None
+        started_at = current_time()
         status = await self._query()
         self._is_deferring = False
         # The statistics come last, so that they show a pause that has interrupted the query.
-        queried_at = current_time()
+        checked_at = current_time()
         if not await self.ring_check.is_intact(self._announced.ring_id, self.failover):
-            self.inconsistent = False
             return None
-        is_outdated = self.drain()
-        # If the pause has interrupted the last request, corosync may have responded before recording it.
-        was_paused = current_time() - queried_at > self.failover.token
-        self.inconsistent = status is None or is_outdated or was_paused
-        if self.inconsistent:
-            return None
+        if self.drain() or status is None:
+            self.inconsistent = True
+            raise TryAgain(_INCONSISTENT)
+        # A response may have waited while this process didn't run. And if a pause has interrupted the last
+        # request, corosync may have responded before recording the pause.
+        self.confirmed_at = checked_at if self.ring_check.is_informed else started_at
+        if current_time() - self.confirmed_at > min(max_age, self.failover.token):
+            self.is_late = True
+            raise TryAgain(TOO_LATE)
         self._announced.started = True
         self._undecided_since = math.inf
         return status
@@ -385,8 +411,9 @@ class Follower:
         Raises:
             QueueFull: If the backlog is so long that it would be faster to reconnect.
         """
+        count_before = self._announced.count
         while self.drain() and self._votequorum is not None and self._announced.undecided:
-            if self._announced.count > self._count_before_read + _MAX_BACKLOG:
+            if self._announced.count > count_before + _MAX_BACKLOG:
                 raise QueueFull("too many notifications since the last query; reconnect")
             await self._votequorum.getinfo()
 
@@ -395,10 +422,10 @@ class Follower:
 
         This queries only votequorum, which responds even while nodes are synchronizing.
         """
-        if self._votequorum is None:
-            return await self._read_decided()
+        own = None
+        infos: list[NodeInfo | None] = [None] * len(self._announced.members)
         members: tuple[int, ...] | None = None
-        while members != self._announced.members:
+        while self._votequorum is not None and members != self._announced.members:
             members = self._announced.members
             own, *infos = await _getinfo_all(self._votequorum, [0, *members])
             self.drain()
@@ -524,7 +551,8 @@ async def cluster_status(
         Library: If the daemon is not running, or exits during the call.
         Access: If this user is not allowed to connect.
         Security: If the server is running as an untrusted user.
-        TryAgain: If the daemon is temporarily unable to respond.
+        TryAgain: If the daemon is temporarily unable to respond. If the token stays lost for about ten
+            seconds, this is the subclass `BeingDecided`.
     """
     async with open_follower(address, server_uids) as follower:
         return await follower.read()

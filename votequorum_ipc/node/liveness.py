@@ -12,11 +12,15 @@ cancelled call loses nothing, and a series of short calls meets the same deadlin
 A query takes several round trips, and its responses must describe one instant, so it can't be spread over
 calls that may be minutes apart. If a call is cancelled while a query is due, the query therefore gets a short
 grace period in which to complete. Otherwise, a caller with a timeout of 0 would never complete one.
+
+Timeouts and grace periods measure corosync's silence. Time that a query loses in a slow event loop is
+excused. The time between two calls counts only if a request of the first is still unanswered in the second.
 """
 
 from __future__ import annotations
 
 import math
+from dataclasses import dataclass
 from typing import Final
 
 from .failover import FailoverTimes
@@ -42,6 +46,26 @@ _PENDING_POLL_INTERVAL: Final = 0.1
 _MAX_AGE_IN_POLLS: Final = 2.5
 """The maximum age of a recent result, in polling intervals. By default, detecting a hang takes as long."""
 
+_MIN_ATTEMPTS: Final = 3
+"""How many queries in a row must have unusable responses before we give up. In a slow event loop, or with
+long intervals between calls, the timeout alone would not allow for a retry."""
+
+
+@dataclass(slots=True)
+class _Busy:
+    """A series of queries that were rejected, or whose responses were unusable."""
+
+    since: float
+    attempts: int = 0
+
+
+@dataclass(slots=True)
+class _Hang:
+    """A series of queries that have timed out. corosync is known to have been silent in this period."""
+
+    since: float
+    until: float
+
 
 class Liveness:
     """The deadlines of one watcher. All times are in seconds, on the clock of the watcher's backend.
@@ -66,15 +90,15 @@ class Liveness:
         """When the unanswered query began, or None if there is none."""
         self._pending_since = math.inf
         """The start time of the first query that found the current quorum decision pending."""
-        self._busy_since = math.inf
-        """When the first of a series of rejected or inconsistent queries began."""
+        self._busy: _Busy | None = None
         self._grace_period = GRACE_PERIOD
         self._grace_until = -math.inf
         self._cancelled_at = -math.inf
         """The time of the last `on_cancel`."""
-        self._timed_out = False
-        """Whether a query has timed out since the last response."""
+        self._hang: _Hang | None = None
         self._responded_at = math.inf
+        self._confirmed_at = -math.inf
+        """When corosync confirmed the last result."""
         self._suspended = suspended
         """The total time that the machine had spent suspended, as of the last response."""
 
@@ -108,9 +132,19 @@ class Liveness:
         """Whether a query has begun, and has neither completed nor timed out."""
         return self._queried_at is not None
 
+    @property
+    def has_timed_out(self) -> bool:
+        """Whether a query has timed out since the last response."""
+        return self._hang is not None
+
+    @property
+    def max_age(self) -> float:
+        """How old corosync's confirmation may be when a query ends."""
+        return max(_MAX_AGE_IN_POLLS * self.poll_interval, self.timeout)
+
     def is_recent(self, now: float, suspended: float) -> bool:
-        """Return whether the last response is recent enough to be reported without another query."""
-        age = now - self._responded_at + suspended - self._suspended
+        """Return whether the last result is recent enough to be reported without another query."""
+        age = now - self._confirmed_at + suspended - self._suspended
         return age <= _MAX_AGE_IN_POLLS * self.poll_interval
 
     # --- Querying ---
@@ -121,19 +155,31 @@ class Liveness:
         if self._queried_at is None:
             self._queried_at = now
             self._grace_until = now + self._grace_period
-            first_try = min(self._pending_since, self._busy_since, now)
+            first_try = min(self._pending_since, self._busy.since if self._busy else now)
             if self.is_retrying and now < first_try + self.decision_timeout:
                 self._queried_at = first_try  # Retries share one timeout.
         return self._queried_at + self.timeout
 
     def on_connect(self, now: float) -> float:
-        """Like `on_query`, for a query that has to connect first. Return how long it may take.
+        """Like `on_query`, for a query that has to connect first. Return the silence that counts so far.
 
         A cancelled handshake is closed, so corosync can't respond to it. The time since the cancellation
         therefore doesn't count against the timeout.
         """
         remaining = max(self.on_query(now) - now, GRACE_PERIOD)
-        return min(remaining + now - self._cancelled_at, self.timeout)
+        if remaining + now - self._cancelled_at >= self.timeout:
+            return 0
+        return self.timeout - remaining - (now - self._cancelled_at)
+
+    def on_handshake(self, began_at: float) -> None:
+        """Record that corosync has accepted a connection. Any silence before this attempt is forgiven."""
+        if self._queried_at is not None:
+            self._queried_at = began_at
+
+    def excuse(self, seconds: float) -> None:
+        """Record that the query has lost time that corosync is not to blame for."""
+        if self._queried_at is not None:
+            self._queried_at += seconds
 
     def on_progress(self, now: float) -> None:
         """Record that corosync has responded to everything that a cancelled query had sent.
@@ -161,29 +207,45 @@ class Liveness:
         if self.failover is None and now >= self._grace_until + self.poll_interval:
             # A cancelled handshake is closed, so only a new one can show that corosync responds again.
             self._grace_until = now + _HANDSHAKE_GRACE_PERIOD
-        if self._timed_out and is_silent:
+        if self.has_timed_out and is_silent:
             return 0
         if self._grace_period >= self.timeout:
             return deadline - now + GRACE_PERIOD  # Let the query report its timeout.
         return max(self._grace_until - now, 0)
 
-    def on_response(self, now: float, suspended: float) -> bool:
-        """Record a response, and return whether this node was absent for longer than the token timeout.
+    def on_response(self, now: float, suspended: float, *, knows_pauses: bool = False) -> float | None:
+        """Record a response. If this node was absent for longer than the token timeout, return until when.
 
-        A node is absent while corosync hangs or the machine is suspended.
+        A node is absent while corosync hangs or the machine is suspended. corosync doesn't record a suspend
+        as a pause, and its record of a pause may have been cleared.
+
+        Args:
+            now: The current time.
+            suspended: The total time that the machine has spent suspended.
+            knows_pauses: Whether we can read that record. If not, we must assume that a hang has also filled
+                the time in which we weren't looking.
         """
         absence = suspended - self._suspended
-        if self._timed_out:
+        resumed_at = now
+        if self._hang is not None and knows_pauses:
+            if absence < POLL_INTERVAL:
+                # A program that keeps calling gets its response before the next query times out.
+                resumed_at = min(now, self._hang.until + self.timeout + self.poll_interval)
+            absence += self._hang.until - self._hang.since
+        elif self._hang is not None:
             absence += now - self._responded_at
-        self._timed_out = False
+        self._hang = None
         self._responded_at = now
         self._suspended = suspended
-        return self.failover is not None and absence > self.failover.token
+        if self.failover is None or absence <= self.failover.token:
+            return None
+        return resumed_at
 
     # --- The outcome of a query ---
 
-    def on_result(self, now: float) -> None:
+    def on_result(self, now: float, confirmed_at: float) -> None:
         """Record that the query has produced a status to report."""
+        self._confirmed_at = confirmed_at
         self._become_idle(now + self.poll_interval)
 
     def on_pending(self, now: float, limit: float = math.inf) -> bool:
@@ -194,7 +256,7 @@ class Liveness:
             limit: Wait no longer than this for the decision, even if `decision_timeout` is longer.
         """
         self._pending_since = min(self._pending_since, self._end_query(now))
-        self._busy_since = math.inf
+        self._busy = None
         deadline = self._pending_since + min(self.decision_timeout, limit)
         self.is_retrying = now < deadline
         if self.is_retrying:
@@ -205,17 +267,21 @@ class Liveness:
             self.next_query = now + (self.poll_interval / 2 if is_late else _PENDING_POLL_INTERVAL)
         return not self.is_retrying
 
-    def on_busy(self, now: float, delay: float) -> bool:
+    def on_busy(self, now: float, delay: float, *, is_rejected: bool = True) -> bool:
         """Record that the query must be retried after `delay`. Return whether it has timed out instead."""
-        self._busy_since = min(self._busy_since, self._end_query(now))
-        deadline = self._busy_since + self.timeout
+        queried_at = self._end_query(now)
+        if self._busy is None:
+            self._busy = _Busy(queried_at)
+        self._busy.attempts += 1
+        deadline = self._busy.since + self.timeout
         self.is_retrying = True
         self.next_query = min(now + delay, deadline)
-        return now >= deadline
+        return now >= deadline and (is_rejected or self._busy.attempts >= _MIN_ATTEMPTS)
 
     def on_timeout(self, now: float) -> None:
         """Record that the query has timed out. The next one is due immediately."""
-        self._timed_out = True
+        since = self._end_query(now) if self._hang is None else self._hang.since
+        self._hang = _Hang(since, now)
         self._become_idle(now)
 
     def on_loss(self) -> None:
@@ -227,7 +293,7 @@ class Liveness:
     def on_disconnect(self, retry_at: float) -> None:
         """Record that the query has failed, and that the watcher is not connected."""
         self.failover = None
-        self._timed_out = False
+        self._hang = None
         self._become_idle(retry_at)
 
     def _end_query(self, now: float) -> float:
@@ -241,5 +307,5 @@ class Liveness:
         self._queried_at = None
         self.is_retrying = False
         self._pending_since = math.inf
-        self._busy_since = math.inf
+        self._busy = None
         self._grace_period = GRACE_PERIOD

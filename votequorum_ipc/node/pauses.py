@@ -56,6 +56,11 @@ class PauseDetector:
             return False
         return self._token_count is not None or now < self._expires_at
 
+    @property
+    def trusted_from(self) -> float | None:
+        """The time from which the ring counts as intact, or None if nothing has proven that yet."""
+        return self._proven_at if self._proven_at < math.inf else None
+
     def on_misses(
         self, misses: Iterable[SchedulingMiss], now: float, wall_time: float, failover: FailoverTimes
     ) -> None:

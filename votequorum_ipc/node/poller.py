@@ -8,21 +8,17 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable
-from typing import Final
 
-from .._runtime.backend import current_time, move_on_after, sleep
+from .._runtime.backend import current_time, move_on_after
 from .._runtime.backend_protocol import Event
+from .._runtime.silence import SilenceScope, move_on_after_silence, wait_for_daemon
 from .._util.kernel import boottime, suspended
 from ..errors import BadHandle, CsError, Timeout, TryAgain
 from ..types import Change, ClusterStatus, Connected, Lost, RingId
 from .failover import FailoverTimes
-from .follow import Follower
+from .follow import TOO_LATE, Follower
 from .liveness import Liveness
 from .services import Reconnecting, Services
-
-# The delays between checks for the response to a cancelled request, in seconds. Nothing signals its arrival.
-_MIN_SILENCE_DELAY: Final = 0.001
-_MAX_SILENCE_DELAY: Final = 0.1
 
 
 class Poller:
@@ -48,6 +44,8 @@ class Poller:
         )
         self._connecting: Follower | None = None
         """A follower that has yet to open some of its connections."""
+        self._has_response = False
+        """Whether corosync responded at all to the last query."""
         self._connected = False
         self._connection_error: CsError | None = None
         self._closed = False
@@ -85,6 +83,13 @@ class Poller:
             return False
         return self._liveness.is_recent(current_time(), suspended())
 
+    def is_hung(self) -> bool:
+        """Return whether the last query has timed out, and there is no sign of a recovery."""
+        if self._follower.current is not None:
+            return self._liveness.has_timed_out and self._is_silent()
+        is_recent = boottime() - self.queried_at <= self._liveness.timeout + self._liveness.poll_interval
+        return isinstance(self._connection_error, Timeout) and is_recent
+
     def on_cancel(self) -> float:
         """Return how long the query that is due may delay the cancellation of a call, in seconds."""
         if self._closed:
@@ -101,8 +106,7 @@ class Poller:
         follower = self._follower.current
         if follower is not None:
             return follower.is_silent()
-        has_responded = self._connecting is not None and self._connecting.has_responded
-        return self._liveness.is_querying and not has_responded
+        return self._liveness.is_querying and not self._has_response
 
     async def wait_until_due(self, wakeup: Event | None = None) -> None:
         """Wait for a notification, for `wakeup`, or for the time of the next query."""
@@ -127,19 +131,20 @@ class Poller:
                 be broken, we report that without waiting for the next quorum decision.
         """
         self.queried_at = boottime()
+        liveness = self._liveness
+        timeout = liveness.timeout
         if self._follower.current is None:
             if not self._is_silent():
-                self._liveness.on_progress(current_time())
-            timeout = self._liveness.on_connect(current_time())
+                liveness.on_progress(current_time())
+            scope = move_on_after_silence(timeout, liveness.on_connect(current_time()))
         elif await self._wait_for_late_responses():
-            self._liveness.on_progress(current_time())
-            timeout = self._liveness.on_query(current_time()) - current_time()
+            liveness.on_progress(current_time())
+            scope = move_on_after_silence(liveness.on_query(current_time()) - current_time())
         else:
-            return await self._time_out()
+            return await self._time_out(timeout)
 
         try:
-            with move_on_after(timeout) as scope:
-                status = await self._follower.call(self._read_status)
+            status = await self._read_within(scope)
         except CsError as error:
             self.check_open()
             if isinstance(error, BadHandle):
@@ -147,7 +152,7 @@ class Poller:
             await self._disconnect(error)
             return error
         if scope.cancelled_caught:
-            return await self._time_out()
+            return await self._time_out(timeout)
         result = await self._judge(status, relied_on)
         if isinstance(result, ClusterStatus) and not self._connected:
             self._connected = True
@@ -155,20 +160,38 @@ class Poller:
             self._record(Connected())
         return result
 
+    async def _read_within(self, scope: SilenceScope) -> ClusterStatus | None:
+        """Connect if necessary, and run `_read_status`. Only corosync's silence counts as time spent."""
+        was_connected = self._follower.current is not None
+        started_at = current_time()
+        try:
+            with scope:
+                return await self._follower.call(self._read_status)
+            return None
+        finally:
+            self._has_response = scope.has_response
+            if scope.has_response and not was_connected:
+                self._liveness.on_handshake(started_at)
+            self._liveness.excuse(current_time() - started_at - scope.waited)
+
     async def _wait_for_late_responses(self) -> bool:
         """Wait until corosync has responded to any cancelled query. Return False if it times out first."""
-        delay = _MIN_SILENCE_DELAY
-        while self._follower.current is not None and self._is_silent():
-            remaining = self._liveness.on_query(current_time()) - current_time()
-            if remaining <= 0:
+
+        def is_silent() -> bool:
+            return self._follower.current is not None and self._is_silent()
+
+        if is_silent():
+            with move_on_after_silence(self._liveness.on_query(current_time()) - current_time()) as scope:
+                await wait_for_daemon(is_silent)
+            if scope.cancelled_caught:
                 return False
-            await sleep(min(delay, remaining))
-            delay = min(2 * delay, _MAX_SILENCE_DELAY)
         self.check_open()
         return True
 
     async def _connect(self) -> Follower:
-        """Connect a follower, continuing where a cancelled call has stopped."""
+        """Connect a follower, continuing where an earlier query has stopped."""
+        if self._connecting is not None and self._connecting.is_disconnected():
+            await self._stop_connecting()
         follower = self._connecting or Follower(self._services, self._record)
         self._connecting = follower
         try:
@@ -189,12 +212,15 @@ class Poller:
 
     async def _read_status(self, follower: Follower) -> ClusterStatus | None:
         """Return the status, or None if the daemon is busy or its responses are inconsistent."""
+        self.queried_at = boottime()  # Connecting may have taken long.
         self._liveness.failover = follower.failover
         try:
             status = await self._poll(follower)
-            if self._liveness.on_response(current_time(), suspended()):
-                # corosync doesn't record a suspend as a pause, and old versions record no pauses at all.
-                follower.ring_check.pauses.on_resume(current_time(), follower.failover)
+            resumed_at = self._liveness.on_response(
+                current_time(), suspended(), knows_pauses=follower.knows_pauses
+            )
+            if resumed_at is not None:
+                follower.ring_check.pauses.on_resume(resumed_at, follower.failover)
                 status = await self._poll(follower)
         except TryAgain:
             return None
@@ -205,7 +231,7 @@ class Poller:
         if not self._connected:
             # Changes are relative to the first status that we report, not to one that we have discarded.
             follower.reset_baseline()
-        return await follower.poll(self._liveness.decision_timeout)
+        return await follower.poll(self._liveness.decision_timeout, self._liveness.max_age)
 
     async def _judge(
         self, status: ClusterStatus | None, relied_on: RingId | None
@@ -216,11 +242,12 @@ class Poller:
         assert follower is not None
         now = current_time()
         if status is None:
-            if self._liveness.on_busy(now, follower.retry_delay):
-                return await self._time_out()
+            is_rejected = not (follower.inconsistent or follower.is_late)
+            if self._liveness.on_busy(now, follower.retry_delay, is_rejected=is_rejected):
+                return await self._time_out(self._liveness.timeout)
             return None
         if not status.being_decided:
-            self._liveness.on_result(now)
+            self._liveness.on_result(now, follower.confirmed_at)
             return status
         limit = follower.decision_limit
         check = follower.ring_check
@@ -235,23 +262,30 @@ class Poller:
             self._liveness.next_query = now
         return status if must_report else None
 
-    async def _time_out(self) -> Timeout:
+    async def _time_out(self, timeout: float) -> Timeout:
         self.check_open()
-        timeout = round(self._liveness.timeout, 2)
-        error = Timeout(f"corosync did not respond within {timeout:g} s; it is hung or stopped")
+        error = Timeout(f"corosync did not respond within {round(timeout, 2):g} s; it is hung or stopped")
         follower = self._follower.current
-        if follower is None or follower.inconsistent:
+        if follower is None:
+            # The next query continues with the connections that are already open.
+            self._record_failure(error)
+        elif follower.inconsistent:
             # If the responses are still inconsistent, the follower's own state may be wrong, so reconnect.
             await self._disconnect(error)
         else:
             self._liveness.on_timeout(current_time())
+            if follower.is_late:
+                return Timeout(TOO_LATE)
         return error
 
     async def _disconnect(self, error: CsError) -> None:
-        self._record_loss(error)
-        self._liveness.on_disconnect(current_time() + self._services.backoff.remaining())
+        self._record_failure(error)
         await self._follower.drop(self._follower.current)
         await self._stop_connecting()
+
+    def _record_failure(self, error: CsError) -> None:
+        self._record_loss(error)
+        self._liveness.on_disconnect(current_time() + self._services.backoff.remaining())
 
     def _record_loss(self, error: CsError) -> None:
         self._liveness.on_loss()

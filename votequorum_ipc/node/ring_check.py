@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from .._runtime.backend import current_time
+from .._runtime.silence import sleep_for_daemon
 from ..errors import BadHandle, CsError, NotSupported
 from ..types import RingId, Value
 from .failover import FailoverTimes
@@ -44,6 +45,8 @@ class RingCheck:
         self.pauses = PauseDetector()
         self.has_lost_token = False
         """Whether the token was lost at the last check."""
+        self.is_informed = False
+        """Whether the last check could read the statistics."""
         self._services = services
         self._has_statistics = True
         """False if the daemon is too old to have the stats map."""
@@ -56,6 +59,7 @@ class RingCheck:
     async def is_intact(self, ring_id: RingId, failover: FailoverTimes) -> bool:
         """Return True, unless corosync's statistics show a lost token or a recent pause."""
         values = await self._read_statistics([_TOKEN_AGE_KEY, _NEWEST_MISS_KEY])
+        self.is_informed = bool(values)
         misses = []
         if values.get(_NEWEST_MISS_KEY) not in (None, self.pauses.newest_miss):
             misses = scheduling_misses(await self._read_statistics(SCHEDULING_MISS_KEYS))
@@ -64,10 +68,19 @@ class RingCheck:
         if is_suspect:
             token_count = await self._read_counter(_TOKEN_COUNT_KEY)
             self.pauses.on_ring(ring_id, token_count, current_time())
-            is_suspect = self.pauses.is_suspect(current_time())
+            is_suspect = not await self._wait_until_trusted()
         has_token = await self._has_token(values.get(_TOKEN_AGE_KEY), failover)
         self.has_lost_token = has_token is False
         return has_token is True and not is_suspect
+
+    async def _wait_until_trusted(self) -> bool:
+        """Return whether the ring can be trusted. If that is only a matter of a moment, wait for it."""
+        trusted_from = self.pauses.trusted_from
+        if trusted_from is None:
+            return not self.pauses.is_suspect(current_time())
+        if current_time() < trusted_from:
+            await sleep_for_daemon(trusted_from - current_time())
+        return True
 
     async def _has_token(self, age: Value | None, failover: FailoverTimes) -> bool | None:
         """Return True, unless the token age shows that the token is lost (False) or may be lost (None)."""

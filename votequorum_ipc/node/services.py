@@ -18,7 +18,8 @@ from collections.abc import Awaitable, Callable, Collection, Iterable
 from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
-from .._runtime.backend import current_time, move_on_after, sleep
+from .._runtime.backend import current_time, sleep
+from .._runtime.silence import move_on_after_silence
 from ..cfg import Cfg
 from ..cmap import Cmap
 from ..errors import (
@@ -42,7 +43,7 @@ T = TypeVar("T")
 ResultT = TypeVar("ResultT")
 
 ATTEMPT_TIMEOUTS: Final = (1.0, 2.0, 4.0, math.inf)
-"""The timeout for each attempt, in seconds. If an attempt times out, we replace the connection."""
+"""How many seconds corosync may be silent in each attempt. After that, we replace the connection."""
 
 REFUSALS: Final = (Access, NoMemory, NoResources, NoSpace)
 """Errors that indicate a refused connection. corosync logs every refusal."""
@@ -170,7 +171,7 @@ class Reconnecting(Generic[T]):
             connection = self.current
             is_new = connection is None
             try:
-                with move_on_after(timeout):
+                with move_on_after_silence(timeout):
                     if connection is None:
                         connection = await self._open()
                     result = await function(connection)

@@ -16,6 +16,7 @@ from typing import Generic, TypeVar
 
 from .._runtime.backend import checkpoint, current
 from .._runtime.backend_protocol import Event
+from .._runtime.silence import is_silence_limited, wait_for_daemon
 
 T = TypeVar("T")
 
@@ -26,6 +27,13 @@ class _Caller:
         """The caller only accepts a result if the query's sequence number is higher than this."""
         self.wakeup: Event = current().event()
         """Wakes the caller when a recent enough result is available, or when it is first in the queue."""
+
+    async def wait(self) -> None:
+        if is_silence_limited():
+            # The caller in front is waiting for corosync on our behalf.
+            await wait_for_daemon(lambda: not self.wakeup.is_set(), self.wakeup.wait)
+        else:
+            await self.wakeup.wait()
 
 
 class SharedQuery(Generic[T]):
@@ -53,7 +61,7 @@ class SharedQuery(Generic[T]):
         try:
             self._queue[caller] = None
             if self._front() is not caller:
-                await caller.wakeup.wait()
+                await caller.wait()
             if self.completed <= after:
                 await self._run_query(query)
             return self._result

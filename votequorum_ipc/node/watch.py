@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Any, Final
 from .._runtime import backend
 from .._runtime.backend import checkpoint, current_time, shielded
 from .._runtime.backend_protocol import Event
+from .._runtime.silence import move_on_after_silence
 from ..addresses import locate
 from ..errors import BadHandle, BeingDecided, Busy, CsError, InvalidParam, NotExist
 from ..ipc.connecting import PLAIN_WITH
@@ -59,10 +60,14 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
     tasks never cause the iterator to skip a change.
 
     A daemon failure is reported as a view with the state UNKNOWN, not as an exception. Cancelling a call
-    doesn't lose any changes or affect other callers, and doesn't restart any timeout. A loop that waits for
-    the next view with a short timeout therefore detects the same failures as `async for`. If a query is due
-    when such a call is cancelled, the query gets 50 ms to complete. After two or more cancelled calls in a
-    row, the next call returns that query's view instead of querying again.
+    doesn't lose any changes or affect other callers. A loop that waits for the next view with a short timeout
+    detects the same failures as `async for`, within these bounds:
+
+    - A call overruns its timeout by at most 50 ms, or by `patience` plus 0.2 s if corosync is hung or slow.
+    - The loop learns of a fault up to three intervals between calls later.
+    - A QUORATE view is at most 2.5 s old when it is returned, or `patience` if that is longer.
+
+    If other tasks block the event loop, calls take longer, but corosync is not reported as hung.
     """
 
     def __init__(
@@ -151,6 +156,10 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         """corosync's timeouts, or the defaults if we aren't connected. For internal use."""
         return self._poller.failover
 
+    async def _wait_until_due(self) -> None:
+        """Wait until a loop would query again. `QuorumPermit` needs every view, not only the changes."""
+        await self._poller.wait_until_due(backend.current().event())
+
     @contextlib.contextmanager
     def _calling(self) -> Iterator[None]:
         """Check that the watcher is open, and that concurrent calls all come from the same event loop."""
@@ -177,8 +186,9 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
             if self._iterating:
                 raise Busy("another task is already iterating over this watcher; use current() instead")
             self._views.iterate(task)
-            # A fresh query is better than an earlier call's view, unless the caller never waits for one.
-            if self._views.cancellations > 1 and self._has_saved_view():
+            # A fresh query is better than an earlier call's view, unless the caller never waits for one, or
+            # the query would only time out again.
+            if self._has_saved_view() and (self._views.cancellations > 1 or self._poller.is_hung()):
                 return self._views.take()
             try:
                 return await self._wait_for_update()
@@ -219,14 +229,14 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
     async def _complete_query(self) -> None:
         """If a query is due when a call is cancelled, run it for the grace period and keep its view."""
 
-        async def query() -> None:
-            with contextlib.suppress(BadHandle):
+        async def query(grace_period: float) -> None:
+            with contextlib.suppress(BadHandle), move_on_after_silence(grace_period):
                 await self._queries.run(self._refresh, after=self._queries.started)
 
         if not self._has_saved_view() and (self._has_unseen_view() or self._poller.is_due()):
             grace_period = self._poller.on_cancel()
             if grace_period > 0:
-                await shielded(grace_period, query)
+                await shielded(math.inf, query, grace_period)
 
     def _has_saved_view(self) -> bool:
         """Return whether a cancelled call has left an update that is still safe to report."""
@@ -320,22 +330,20 @@ def watch_quorum(
     ```python
     async with watch_quorum() as watcher:
         async for view in watcher:
-            if not view.state:
+            if not view.quorate:
                 await stop_services()
     ```
 
-    A view comes from a query that started after you requested it, unless your previous calls were cancelled,
-    or the view tells a loop that it can no longer rely on quorum. `view.changes` lists what happened since
-    the previous view. The watcher doesn't update views in the background, so before acting on an old view,
-    get a new one with `await watcher.current()`.
+    `view.changes` lists what happened since the previous view. The watcher doesn't update views in the
+    background, so before acting on an old view, get a new one with `await watcher.current()`.
 
     Args:
         address: None for the local corosync, or an address that contains "{service}"; see
             `votequorum_ipc.ipc.connect`.
-        patience: The timeout for each query in seconds, or None for no timeout. The state is UNKNOWN if the
-            daemon does not respond in time. It is also UNKNOWN, with the error `BeingDecided`, if a quorum
-            decision stays pending for two thirds of this time. With the default, a loop over the watcher sees
-            UNKNOWN within 3 seconds either way (sooner if totem's timeouts are short).
+        patience: How long corosync may keep a query waiting, in seconds, or None for no limit. After that,
+            the state is UNKNOWN. It is also UNKNOWN, with the error `BeingDecided`, if a quorum decision
+            stays pending for two thirds of this time. With the default, a loop over the watcher sees UNKNOWN
+            within 2.5 seconds either way (sooner if totem's timeouts are short).
         require_provider: Report UNKNOWN if the daemon has no quorum provider. Such a daemon always claims to
             be quorate.
         server_uids: The user ids that the server may run as. If it runs as anyone else, the state is UNKNOWN.

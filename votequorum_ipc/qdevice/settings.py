@@ -14,7 +14,7 @@ import contextlib
 from collections.abc import Awaitable, Callable, Collection
 from typing import Final, TypeVar
 
-from .._runtime.backend import move_on_after
+from .._runtime.silence import move_on_after_silence
 from ..cmap import Cmap
 from ..errors import CsError, TryAgain
 from ..ipc import Address
@@ -173,7 +173,7 @@ class Settings:
     async def _query(self, call: Callable[[Cmap], Awaitable[T]], timeout: float) -> T | None:
         """Return the result of a cmap call, or None if it fails or times out."""
         self._cmap_failed = False
-        with move_on_after(timeout):
+        with move_on_after_silence(timeout):
             try:
                 return await self._services.configuration.call(call)
             except CsError as error:

@@ -11,7 +11,8 @@ import math
 import os
 from typing import Final, Self, cast
 
-from .._runtime.backend import move_on_after, shielded
+from .._runtime.backend import shielded
+from .._runtime.silence import move_on_after_silence
 from .._util.kernel import boottime
 from ..addresses import Address, locate, sibling
 from ..cmap import Cmap
@@ -127,7 +128,7 @@ class LockGroup:
 
     async def send(self, message: Message) -> None:
         """Multicast a message, or drop it if corosync does not accept it within one heartbeat interval."""
-        with move_on_after(HEARTBEAT):
+        with move_on_after_silence(HEARTBEAT):
             await self._cpg.mcast(encode(message))
 
     async def wait(self, timeout: float) -> None:

@@ -12,7 +12,8 @@ import math
 import os
 from typing import Final
 
-from .._runtime.backend import checkpoint, move_on_after
+from .._runtime.backend import checkpoint
+from .._runtime.silence import move_on_after_silence
 from .._util.kernel import boottime
 from ..errors import Access, CsError, InvalidParam, NotSupported, Security, TryAgain
 from ..node.failover import FailoverTimes
@@ -154,7 +155,7 @@ class LockPermit:
 
     async def _try_exchange(self) -> str:
         """Run `_exchange`. Return an error message if it failed, otherwise an empty string."""
-        with move_on_after(_RESPONSE_TIMEOUT):
+        with move_on_after_silence(_RESPONSE_TIMEOUT):
             try:
                 await self._group.call(self._exchange)
             except NotSupported:
@@ -185,7 +186,7 @@ class LockPermit:
 
         If corosync is busy, leave everything unchanged so that the next call tries again.
         """
-        with contextlib.suppress(TryAgain), move_on_after(HEARTBEAT):
+        with contextlib.suppress(TryAgain), move_on_after_silence(HEARTBEAT):
             terms, unsafe_reason = await read_terms(group.cmap, group.votequorum, self._stop_within)
             if self._fenced:
                 unsafe_reason = ""

@@ -88,6 +88,7 @@ class QuorumPermit:
     def __init__(self, address: str | os.PathLike[str] | None) -> None:
         self._watcher = watch_quorum(address, patience=_RESPONSE_TIMEOUT)
         self._has_view = False
+        self._queried_at = -math.inf
         self._deadline = -math.inf
         self._was_quorate = False
         """Whether the node has been quorate since the last reconnect."""
@@ -132,8 +133,12 @@ class QuorumPermit:
     async def _next_view(self) -> QuorumView:
         """Wait until something changes or a renewal is due, then return the current view."""
         if self._has_view:
-            with move_on_after(_RENEWAL_INTERVAL):
-                return await anext(self._watcher)
+            # In a slow event loop, the last query may have used up the interval.
+            delay = self._queried_at + _RENEWAL_INTERVAL - boottime()
+            if delay > 0:
+                with move_on_after(delay):
+                    await self._watcher._wait_until_due()
         view = await self._watcher.current()
+        self._queried_at = view.asked_at
         self._has_view = True
         return view

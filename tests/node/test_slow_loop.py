@@ -1,0 +1,147 @@
+"""Tests that a slow event loop is not mistaken for a hung corosync, and that it doesn't hide one either.
+
+The programs run in the virtual time of the caller simulation, in which blocking the loop costs nothing.
+"""
+
+import functools
+
+import pytest
+import trio
+
+from tests.simulation import schedule
+from tests.simulation.callers.backends import BACKENDS
+from tests.simulation.callers.lockstep import Lockstep, virtual_time
+from votequorum_ipc import Timeout, cluster_status, run_while_quorate, watch_quorum
+from votequorum_ipc.cluster import DeviceConfig
+from votequorum_ipc.qdevice import run_qdevice
+from votequorum_ipc.testing import simulated_cluster
+
+pytestmark = [
+    pytest.mark.skipif(
+        not schedule.CAN_SEED_SCHEDULER, reason="this trio has no hooks to seed its scheduler"
+    ),
+    pytest.mark.parametrize("name", ["trio", "asyncio"]),
+]
+
+
+class Loop:
+    """An event loop with a task that blocks it for `turn` seconds at a time."""
+
+    def __init__(self, backend, cluster, now, turn):
+        self.backend = backend
+        self.cluster = cluster
+        self.address = cluster.address(1)
+        self.now = now
+        self.turn = turn
+        self.faults = []
+        """Functions to call in the cluster's thread."""
+        self._is_finished = False
+
+    async def run(self, program):
+        async def run_program():
+            try:
+                await program(self)
+            finally:
+                self._is_finished = True
+
+        async def block():
+            while not self._is_finished:
+                await self.backend.block_loop(self.turn)
+
+        await self.backend.gather([run_program, block])
+
+
+def run_slowly(name, turn, program, **options):
+    async def main(clock):
+        lockstep = Lockstep(clock, 0)
+        backend = BACKENDS[name](lockstep)
+        with virtual_time(clock):
+            async with simulated_cluster(3, **options) as cluster, trio.open_nursery() as nursery:
+                loop = Loop(backend, cluster, lockstep.now, turn)
+
+                async def inject_faults():
+                    while True:
+                        await trio.sleep(turn)
+                        while loop.faults:
+                            loop.faults.pop()()
+
+                nursery.start_soon(cluster.keep_time)
+                nursery.start_soon(inject_faults)
+                lockstep.start(functools.partial(backend.run, functools.partial(loop.run, program)))
+                await lockstep.run(1000)
+                nursery.cancel_scope.cancel()
+
+    schedule.run(main, 0)
+
+
+@pytest.mark.parametrize("turn", [0.1, 2])
+def test_watcher_reports_quorum(name, turn):
+    async def program(loop):
+        async with watch_quorum(loop.address) as watcher:
+            for _ in range(3):
+                assert (await watcher.current()).quorate
+
+    run_slowly(name, turn, program)
+
+
+def test_watcher_detects_hang(name):
+    async def program(loop):
+        async with watch_quorum(loop.address) as watcher:
+            await anext(watcher)
+            loop.faults.append(lambda: loop.cluster.pause(1))
+            started_at = loop.now()
+            assert isinstance((await anext(watcher)).error, Timeout)
+            assert loop.now() - started_at <= 2.5 + 15 * loop.turn
+
+    run_slowly(name, 0.7, program)
+
+
+def test_old_response_is_not_quorate(name):
+    """Every response has waited for longer than a view may be old, and the error says who is to blame."""
+
+    async def program(loop):
+        async with watch_quorum(loop.address) as watcher:
+            view = await watcher.current()
+        assert view.quorate is None
+        assert "event loop is blocked" in view.reason
+
+    run_slowly(name, 2.6, program)
+
+
+def test_cluster_status_keeps_its_progress(name):
+    async def program(loop):
+        assert (await cluster_status(loop.address)).quorate
+        assert loop.now() <= 60 * loop.turn
+
+    run_slowly(name, 0.7, program)
+
+
+def test_lock_is_acquired_and_kept(name):
+    async def program(loop):
+        starts = []
+
+        async def work():
+            starts.append(loop.now())
+            await loop.backend.sleep(60)
+
+        await run_while_quorate(work, lock="test", watchdog=False, address=loop.address)
+        assert len(starts) == 1
+
+    run_slowly(name, 0.5, program)
+
+
+def test_device_keeps_voting(name):
+    async def program(loop):
+        async def vote(view):
+            return True
+
+        async def check():
+            await loop.backend.sleep(30)
+            async with watch_quorum(loop.address) as watcher:
+                while loop.now() < 60:
+                    assert (await watcher.current()).status.info.total_votes == 4
+
+        run = functools.partial(run_qdevice, "test", vote, address=loop.address)
+        await loop.backend.gather([functools.partial(loop.backend.call, run, 65, None), check])
+
+    run_slowly(name, 0.3, program, device=DeviceConfig(votes=1))
