@@ -49,6 +49,11 @@ class _Async:
     async def close(self, watcher):
         await watcher.aclose()
 
+    async def block_loop(self, seconds: float) -> None:
+        """Work for this long without yielding, as with `time.sleep`. Then let the other tasks take a step."""
+        self._lockstep.wait(seconds=seconds)
+        await self.sleep(0)
+
 
 class _TrioClock(trio.abc.Clock):
     """Parks the thread when its trio loop has nothing to run."""

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
+from collections.abc import Iterator
 from typing import Final
+from unittest import mock
 
 import trio
 
 from votequorum_ipc.cluster import ModelGetType, Output, ServiceKind, TrackStart
+from votequorum_ipc.daemon.node.stats import NodeStatistics
 from votequorum_ipc.testing import SimulatedCluster
 
 from ..world import Announced
@@ -17,6 +21,23 @@ NODE: Final = 1
 PEERS: Final = (2, 3)
 
 _TOKEN_AGE: Final = "stats.srp.time_since_token_last_received"
+
+
+@contextlib.contextmanager
+def held_token(hold: float) -> Iterator[None]:
+    """Count at most one token in `hold` seconds. Otherwise, the simulator finds a new one at each read."""
+    totem_values = NodeStatistics._totem_values
+    counts: dict[NodeStatistics, tuple[float, int]] = {}
+
+    def held(statistics: NodeStatistics) -> dict[str, int]:
+        values = totem_values(statistics)
+        rotation = trio.current_time() // hold
+        if statistics not in counts or counts[statistics][0] < rotation:
+            counts[statistics] = rotation, values["orf_token_rx"]
+        return values | {"orf_token_rx": counts[statistics][1]}
+
+    with mock.patch.object(NodeStatistics, "_totem_values", held if hold else totem_values):
+        yield
 
 
 class Cluster:

@@ -14,7 +14,7 @@ from .. import schedule
 from ..actors import told
 from ..history import Outcome, quiet, slow_daemons
 from .backends import BACKENDS
-from .cluster import NODE, Cluster
+from .cluster import NODE, Cluster, held_token
 from .lockstep import Lockstep, StuckError, virtual_time
 from .plan import Plan, plan
 from .program import Program, Record
@@ -34,7 +34,7 @@ def run(seed: int) -> Outcome:
 
 def run_plan(chosen: Plan) -> Outcome:
     """Run a plan, and return its outcome."""
-    with quiet(), slow_daemons(chosen.pace, chosen.seed):
+    with quiet(), slow_daemons(chosen.pace, chosen.seed), held_token(chosen.hold):
         return schedule.run(functools.partial(_carry_out, chosen), chosen.seed)
 
 

@@ -5,12 +5,15 @@ from __future__ import annotations
 import enum
 import math
 import random
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, Literal
 
 from .backends import BACKENDS
 
 DEFAULT_PATIENCE: Final = 1.5
+
+CONNECT_TURNS: Final = 80
+"""The maximum number of turns of the event loop until a watcher has connected and has its first view."""
 
 
 class Fault(enum.StrEnum):
@@ -79,6 +82,10 @@ class Plan:
     transport: Literal["shm", "socket"] = "shm"
     pace: float = 0.0
     """The maximum time that the daemon takes to handle a request."""
+    turn: float = 0.0
+    """For how long another task blocks the event loop in each of its turns."""
+    hold: float = 0.0
+    """The time between two arrivals of the token. An idle cluster holds it for a fifth of its timeout."""
 
     @property
     def consensus(self) -> float:
@@ -88,6 +95,41 @@ class Plan:
 def plan(seed: int) -> Plan:
     """Generate the plan for a seed."""
     chance = random.Random(seed)
+    chosen = _basic_plan(seed, chance)
+    chosen = replace(chosen, hold=chance.choice([0, chosen.token / 5]))
+    if chosen.tasks and chance.random() < 0.25:
+        chosen = _with_long_idle_period(chosen, chance)
+    if chosen.backend != "blocking" and chance.random() < 0.3:
+        chosen = _with_slow_loop(chosen, chance)
+    return chosen
+
+
+def _with_long_idle_period(chosen: Plan, chance: random.Random) -> Plan:
+    """All tasks stop calling, usually during a fault, until long after its end."""
+    episode = chance.choice(chosen.episodes)
+    since = _moment(chance, episode)
+    until = round(episode.end + chance.uniform(10, 60), 3)
+    tasks = tuple(replace(habits, idle=(*habits.idle, (since, until))) for habits in chosen.tasks)
+    return replace(chosen, tasks=tasks, end=max(chosen.end, until + 6))
+
+
+def _with_slow_loop(chosen: Plan, chance: random.Random) -> Plan:
+    """The faults usually wait until the program has connected. The longest turn is 0.7 s."""
+    turn = round(chosen.token * chance.choice([0.005, 0.03, 0.19]), 3)
+    connecting = CONNECT_TURNS * turn
+    delay = chance.choice([0, connecting, connecting])
+    episodes = tuple(
+        Episode(each.fault, each.start + delay, each.resume + delay, each.end + delay)
+        for each in chosen.episodes
+    )
+    tasks = tuple(
+        replace(habits, idle=tuple((since + delay, until + delay) for since, until in habits.idle))
+        for habits in chosen.tasks
+    )
+    return replace(chosen, turn=turn, episodes=episodes, tasks=tasks, end=chosen.end + delay + 2 * connecting)
+
+
+def _basic_plan(seed: int, chance: random.Random) -> Plan:
     token = chance.choice([1.0, 3.65])
     episodes = _episodes(chance, token)
     end = episodes[-1].end + 3 * token + 6

@@ -58,6 +58,16 @@ class Program:
 
     async def main(self) -> None:
         await self._sleep_until(self._plan.start)
+        if self._plan.turn:
+            await self._backend.gather([self._use_library, self._slow_down_loop])
+        else:
+            await self._use_library()
+
+    async def _slow_down_loop(self) -> None:
+        while self._time_left() > _CLOCK_RESOLUTION:
+            await self._backend.block_loop(min(self._plan.turn, self._time_left()))
+
+    async def _use_library(self) -> None:
         if self._plan.tasks:
             await self._watch()
         else:
@@ -90,7 +100,7 @@ class Program:
     async def _keep_calling(self, watcher: Any, habits: Habits, results: list[Result]) -> None:
         chance = self._chance
         while self._time_left() > _CLOCK_RESOLUTION:
-            for start, end in habits.idle:
+            for start, end in sorted(habits.idle):
                 if start <= self._now() < end:
                     await self._sleep_until(end)
             if chance.random() < habits.mixed:

@@ -8,6 +8,9 @@ The faults determine a list of `Expectation`s. They come from the plan and the d
 3. Soon after the cluster has recovered, every view is QUORATE and the function runs, until the next fault.
 4. `current()` never returns a known state without a response to a query that began after the call.
 5. A task that iterates, or is the only one, sees each announced change exactly once and in order.
+6. No call returns UNKNOWN, and the function doesn't stop, without a fault that explains it.
+
+In a slow event loop, the bounds grow by a number of turns. A slow loop explains no alarm.
 """
 
 from __future__ import annotations
@@ -23,7 +26,7 @@ from votequorum_ipc import Connected, Lost, MembershipChanged, QuorumChanged, Qu
 from ..actors import told
 from ..claims import Told, derived, short
 from ..world import Announced
-from .plan import DEFAULT_PATIENCE, Episode, Fault, Habits, Plan
+from .plan import CONNECT_TURNS, DEFAULT_PATIENCE, Episode, Fault, Habits, Plan
 from .program import Record, Result
 
 SLACK: Final = 0.25
@@ -46,6 +49,12 @@ _RECONNECT_DELAY: Final = 2.0
 
 _FAILOVER_MARGIN: Final = 2.0
 """`run` tolerates an unknown state for this many seconds longer than the token and consensus timeouts."""
+
+_RETURN_TURNS: Final = 10
+"""How many turns of the event loop may pass between corosync's last response and the use of the view."""
+
+_QUERY_TURNS: Final = 15
+"""How many turns of the event loop a call may need to notice a change, or to be cancelled."""
 
 Period = tuple[float, float]
 Belief = tuple[float, bool]
@@ -138,9 +147,11 @@ def violations(plan: Plan, record: Record, announced: Sequence[Announced]) -> It
     """Yield a description of each broken promise."""
     if not plan.tasks:
         yield from _check_work(plan, record.work)
+        yield from _check_stops(plan, record.work)
         return
     for result in itertools.chain(*record.results):
         yield from _check_result(plan, result)
+        yield from _check_alarm(plan, result)
     habits, results = plan.tasks[0], record.results[0]
     if habits.iterates:
         yield from _check_iteration(plan, habits, results)
@@ -155,13 +166,48 @@ def _check_result(plan: Plan, result: Result) -> Iterator[str]:
     view, returned_at = result.view, result.returned_at
     bounds = _current_bounds(plan) if result.is_current else _loop_bounds(plan)
     for expected in expectations(plan, bounds):
-        applies = expected.since + expected.within + SLACK < returned_at < expected.until
+        turns = CONNECT_TURNS if expected.quorate else _RETURN_TURNS
+        if expected.since == 0:
+            turns = 0  # There is no fault to recover from.
+        applies = expected.since + expected.within + SLACK + turns * plan.turn < returned_at < expected.until
         if applies and (view.state is QuorumState.QUORATE) != expected.quorate:
             yield f"at {returned_at:.3f} a call returns {told(view)}, {expected.describe(returned_at)}"
     if result.is_current and view.state is not QuorumState.UNKNOWN:
         for start, end in map(_stopped, plan.episodes):
             if start < result.called_at and returned_at < end:
                 yield f"at {returned_at:.3f} current() returns {told(view)} from a stopped daemon"
+
+
+def _check_alarm(plan: Plan, result: Result) -> Iterator[str]:
+    """Promise 6, for one view."""
+    if result.view.state is not QuorumState.UNKNOWN:
+        return
+    since = result.called_at
+    if not result.is_current:
+        # The call may have waited for long, or may return the view of a query that ended just before it.
+        since = result.returned_at - _lag(plan, plan.tasks[0])
+    if not _has_fault(plan, since, result.returned_at):
+        yield f"at {result.returned_at:.3f} a call returns {told(result.view)}, although there is no fault"
+
+
+def _check_stops(plan: Plan, work: list[Belief]) -> Iterator[str]:
+    """Promise 6, for `run_while_quorate`. After a fault, reconnecting may outlast the permission to run."""
+    for moment, is_running in work:
+        since = moment - _run_bounds(plan).hang - _QUERY_TURNS * plan.turn
+        if not is_running and moment < plan.end - SLACK and not _has_fault(plan, since, moment):
+            yield f"at {moment:.3f} the function stops, although there is no fault"
+
+
+def _has_fault(plan: Plan, since: float, until: float) -> bool:
+    """Return whether a fault or the recovery from it overlaps a period."""
+    for episode in plan.episodes:
+        stopped_at, resumed_at = _stopped(episode)
+        recovered_at = episode.end
+        if resumed_at - stopped_at > plan.token:
+            recovered_at = max(recovered_at, resumed_at + plan.token + plan.consensus)
+        if episode.fault is not Fault.HICCUP and episode.start <= until and since <= recovered_at + SLACK:
+            return True
+    return False
 
 
 def _stopped(episode: Episode) -> Period:
@@ -174,15 +220,20 @@ def _stopped(episode: Episode) -> Period:
 def _check_iteration(plan: Plan, habits: Habits, results: list[Result]) -> Iterator[str]:
     """Promises 2 and 3, for the most recent view of the task that iterates."""
     beliefs = [(result.returned_at, result.view.state is QuorumState.QUORATE) for result in results]
-    # One call notices a problem, and a later one finds that it has lasted too long. If that call is async and
-    # gets cancelled, a third one returns the view.
-    intervals = 2 if plan.backend == "blocking" else 3
-    lag = intervals * (habits.interval + _OVERRUN)
+    lag = _lag(plan, habits)
     for belief, moment, expected in _wrong_beliefs(plan, _loop_bounds(plan), beliefs, habits.idle, lag):
         if expected.quorate and _can_starve(plan):
             continue
         state = "is still QUORATE" if belief else "is still not QUORATE"
         yield f"at {moment:.3f} the latest view {state}, {expected.describe(moment)}"
+
+
+def _lag(plan: Plan, habits: Habits) -> float:
+    """Return how much later than `async for` in a responsive event loop a task may learn of a change."""
+    # One call notices a problem, and a later one finds that it has lasted too long. If that call is async and
+    # gets cancelled, a third one returns the view.
+    intervals = 2 if plan.backend == "blocking" else 3
+    return intervals * (habits.interval + _OVERRUN + _QUERY_TURNS * plan.turn)
 
 
 def _can_starve(plan: Plan) -> bool:
@@ -195,7 +246,8 @@ def _can_starve(plan: Plan) -> bool:
 
 def _check_work(plan: Plan, work: list[Belief]) -> Iterator[str]:
     """Promises 1 to 3, for `run_while_quorate`."""
-    for is_running, moment, expected in _wrong_beliefs(plan, _run_bounds(plan), work, (), 0):
+    lag = _RETURN_TURNS * plan.turn
+    for is_running, moment, expected in _wrong_beliefs(plan, _run_bounds(plan), work, (), lag):
         state = "is running" if is_running else "is not running"
         yield f"at {moment:.3f} the function {state}, {expected.describe(moment)}"
 
@@ -211,6 +263,7 @@ def _wrong_beliefs(
             due = max(expected.since, active_from) + expected.within + lag + SLACK
             if expected.quorate:
                 due += lag  # Connecting to a slow daemon takes several calls, with growing allowances.
+                due += CONNECT_TURNS * plan.turn
             for (held_from, belief), (held_until, _) in spans:
                 last = min(held_until, active_until, expected.until)
                 if belief != expected.quorate and max(held_from, due) < last:

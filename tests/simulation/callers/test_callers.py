@@ -42,6 +42,27 @@ def test_watcher_does_not_report_stale_quorum(name):
     assert outcome.violation is None, "\n".join([outcome.violation, *outcome.trace])
 
 
+HICCUP = (Episode(Fault.HICCUP, start=1, resume=1, end=1.01),)
+SHORT_HANG = (Episode(Fault.HANG, start=9.9, resume=9.9, end=11.9),)
+
+FALSE_ALARMS = {
+    "run-in-slow-loop": Plan(0, "asyncio", HICCUP, end=120, turn=0.7),
+    "connect-in-slow-loop": Plan(0, "asyncio", HICCUP, end=12, tasks=(SAMPLING,), turn=0.1),
+    "loop-in-slow-loop": Plan(0, "trio", HICCUP, end=120, tasks=(Habits(),), turn=0.7),
+    "current-after-short-hang": Plan(
+        0, "blocking", SHORT_HANG, end=45, tasks=(Habits(interval=10, iterates=False),), token=10, hold=1.9
+    ),
+}
+
+
+@pytest.mark.parametrize("name", FALSE_ALARMS)
+def test_watcher_raises_no_false_alarm(name):
+    """Each of these callers was once told that a healthy cluster had no known quorum."""
+    outcome = run_plan(FALSE_ALARMS[name])
+    assert outcome.violation is None, "\n".join([outcome.violation, *outcome.trace])
+    assert outcome.answers
+
+
 @pytest.mark.parametrize("seed", range(6))
 def test_isolated_node_does_not_report_stale_quorum(seed):
     """The status of the old ring must not be combined with the healthy statistics of the new one."""
