@@ -10,12 +10,15 @@ from pathlib import Path
 import pytest
 
 from harness.skipping import skip_unavailable
+from tests.check.configurations import conf
 from votequorum_ipc.check import DeviceKind, Side, Story, StoryStep, check
 from votequorum_ipc.check.caveats import votes_for_refused_nodes
 from votequorum_ipc.check.devices import DeviceModel, Groups
 from votequorum_ipc.check.events import DeviceFails, DeviceReturns, Event
 from votequorum_ipc.check.networks import normalize
+from votequorum_ipc.check.qdevice_keys import device_kind
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig
+from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 from votequorum_ipc.types import TieBreaker
 
 from .qnetd import Qnetd, why_unavailable
@@ -240,3 +243,13 @@ def test_real_lms_can_decide_prematurely(tmp_path: Path) -> None:
     )
     with Qnetd(tmp_path, (1, 2, 3), "lms", "lowest") as qnetd:
         assert len(find_races(qnetd, story)) == len(story)
+
+
+def test_2nodelms_never_votes_for_three_nodes(tmp_path: Path) -> None:
+    text = conf(3, "device {", "model: net", "net {", "host: q", "algorithm: 2nodelms", "}", "}")
+    assert device_kind(parse_corosync_conf(text).cluster) is DeviceKind.NONE
+    with (
+        Qnetd(tmp_path, (1, 2, 3), "2nodelms", "lowest") as qnetd,
+        pytest.raises(AssertionError, match="corosync-qnetd refuses"),
+    ):
+        qnetd.votes_in([(1, 2, 3)])

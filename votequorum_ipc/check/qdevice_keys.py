@@ -44,7 +44,7 @@ def startup_error(config: ClusterConfig) -> str | None:
     net = _net_settings(config)
     if not net:
         return None
-    return _connection_error(net, config) or _option_error(net) or _ffsplit_error(net, config)
+    return _connection_error(net, config) or _option_error(net) or _algorithm_error(net, config)
 
 
 def unchecked_device_settings(config: ClusterConfig) -> list[str]:
@@ -94,7 +94,9 @@ def _option_error(net: dict[str, str]) -> str | None:
     return None
 
 
-def _ffsplit_error(net: dict[str, str], config: ClusterConfig) -> str | None:
+def _algorithm_error(net: dict[str, str], config: ClusterConfig) -> str | None:
+    if net.get("algorithm") == "2nodelms" and len(config.nodes) != 2:
+        return "corosync-qnetd rejects 2nodelms unless the cluster has exactly two nodes"
     if net.get("algorithm", "ffsplit") != "ffsplit":
         return None
     if config.device is None or config.device.votes != 1:
