@@ -26,12 +26,12 @@ def verdict(report: Report, name: str) -> Verdict:
         (6, {}, None, []),
         (7, {}, 2, ["network changes"]),
         (7, {}, 3, ["network changes", "more than 2 nodes"]),
-        (7, {"wait_for_all": True}, 2, ["network changes", "states that differ"]),
+        (7, {"wait_for_all": True}, 2, ["network changes", "some of the orders"]),
         (3, {"last_man_standing": True}, None, []),
         (4, {"last_man_standing": True}, None, []),
-        (5, {"last_man_standing": True}, None, ["last_man_standing windows", "states that differ"]),
+        (5, {"last_man_standing": True}, None, ["last_man_standing windows", "some of the orders"]),
         (4, {"device": DeviceConfig(votes=1)}, None, []),
-        (5, {"device": DeviceConfig(votes=1)}, None, ["states that differ"]),
+        (5, {"device": DeviceConfig(votes=1)}, None, ["some of the orders"]),
     ],
 )
 def test_search_reports_which_cases_it_skipped(

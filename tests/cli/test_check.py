@@ -95,7 +95,7 @@ def test_quorum_above_255_wraps_around_as_in_corosync(tmp_path: Path) -> None:
 
 def test_counterexample_lists_steps(tmp_path: Path) -> None:
     result = run("--no-remedies", write(tmp_path, conf(2, "two_node: 1")))
-    assert "1. the network splits: 1 | 2\n      {1} quorate; {2} quorate" in result.stdout
+    assert "2. the network splits: 1 | 2\n       node 1: quorate; node 2: quorate" in result.stdout
 
 
 def test_suggested_fix_prevents_split_brain(tmp_path: Path) -> None:
@@ -200,8 +200,12 @@ def test_availability_is_printed_last(option: str, prefix: str, tmp_path: Path) 
     [
         (conf(2, "two_node: 1"), (), "exit status 2: split brain possible"),
         (conf(2), (), "exit status 2: has a single point of failure"),
-        (conf(3, "two_node: 1"), ("--accept", "split brain"), "exit status 3: not settled: flapping"),
-        (conf(3), (), "no search was needed"),
+        (
+            conf(3, "two_node: 1"),
+            ("--accept", "split brain"),
+            "exit status 3: not ruled out: loss of quorum despite a majority",
+        ),
+        (conf(3), (), "  fencing"),
     ],
 )
 def test_last_line_explains_exit_status(

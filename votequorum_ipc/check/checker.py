@@ -17,7 +17,7 @@ from .._util.printing import pluralize
 from ..cluster import ClusterConfig, ConfigurationError, Rules, effective_rules
 from ..cluster.config import PROVIDER
 from .caveats import caveat, device_assumption
-from .descriptions import describe_ignored, describe_rules, equivalent_sets_suffix, format_nodeids
+from .descriptions import describe_ignored, describe_rules, name_equivalent_nodes, name_nodes
 from .devices import DeviceKind
 from .failures import MAX_ORDERED_FAILURES, Failure, FailureAnalysis
 from .healthy_cluster import HealthyCluster
@@ -113,9 +113,9 @@ def check(
         if verdict.caveat:
             verdict = _verdict_without_caveat(prop, search, operator) or verdict
         verdicts.append(verdict)
-    if single_failure := _single_failure_verdict(config, [*fatal_sets, *isolations]):
+    if single_failure := _single_failure_verdict(cluster, [*fatal_sets, *isolations]):
         verdicts.append(single_failure)
-    verdicts.append(_cold_start_verdict(config, cold_start, analysis))
+    verdicts.append(_cold_start_verdict(cluster, cold_start, analysis))
     verdicts.append(_memory_verdict(cluster, analysis))
 
     impossible = {verdict.name for verdict in verdicts if verdict.outcome is Reachability.CANNOT_HAPPEN}
@@ -208,25 +208,27 @@ def _search_verdict(prop: Property, search: Search) -> Verdict:
     faults = search.settled_faults
     omitted = search.successors.omissions(faults)
     if search.stopped is Stopped.ENOUGH:
-        omitted.append(f"scenarios with more than {pluralize(faults or 0, 'fault')}")
+        omitted.append(f"scenarios with more than {pluralize(faults or 0, 'failure')}")
     if search.split_brain_states:
         omitted.append("events after a split brain")
 
     if search.stopped is Stopped.COMPLETE and not omitted:
         outcome = Reachability.CANNOT_HAPPEN
-        text = f"all {search.seen} reachable states were checked"
+        text = "every sequence of failures and recoveries was checked"
     elif search.stopped in (Stopped.COMPLETE, Stopped.ENOUGH):
         outcome = Reachability.NOT_WITHIN
-        text = f"not found in the {search.seen} states that were checked"
+        text = "no example was found, but the check does not cover every case"
     elif faults is None:
         outcome = Reachability.UNSETTLED
-        text = f"{describe_stop(search.stopped)} after {search.seen} states"
+        text = f"the check did not finish: {describe_stop(search.stopped)}"
     else:
         if search.bounds.faults is None:
             outcome = Reachability.UNSETTLED
         else:
             outcome = Reachability.NOT_WITHIN
-        text = f"not found with up to {pluralize(faults, 'fault')} ({search.seen} states)"
+        text = f"no example was found with up to {pluralize(faults, 'failure')}"
+        if search.stopped is not Stopped.FAULTS:
+            text += f"; the check did not finish: {describe_stop(search.stopped)}"
     return _verdict(prop, outcome, text, omitted=omitted)
 
 
@@ -244,41 +246,46 @@ def _verdict_without_caveat(prop: Property, first: Search, operator: bool) -> Ve
     return None
 
 
-def _single_failure_verdict(config: ClusterConfig, failures: Sequence[Failure]) -> Verdict | None:
+def _single_failure_verdict(cluster: HealthyCluster, failures: Sequence[Failure]) -> Verdict | None:
     """Report whether a single failure causes loss of quorum.
 
     A one-node cluster can never survive the loss of its node, so in that case we only consider a failure of
     the quorum device. If that failure is harmless, or there is no device, we return None.
     """
     fatal = [failure for failure in failures if failure.is_fatal and failure.size == 1]
-    if len(config.nodes) == 1:
+    if len(cluster.config.nodes) == 1:
         fatal = [failure for failure in fatal if failure.device]
         if not fatal:
             return None
 
     meaning = "quorum is lost when one node or the quorum device fails, or when one node is isolated"
     if not fatal:
-        text = "all single-failure scenarios were checked"
+        text = "every single failure was checked"
         return Verdict(ONE_FAILURE, meaning, Reachability.CANNOT_HAPPEN, text, is_bad=True)
-    text = f"single points of failure: {', '.join(map(str, fatal))}"
+    components = []
+    for failure in fatal:
+        if failure.device:
+            components.append("the quorum device")
+        else:
+            components.append(name_equivalent_nodes(failure.nodeids, cluster.node_classes()))
+    text = f"single points of failure: {'; '.join(dict.fromkeys(components))}"
     return Verdict(ONE_FAILURE, meaning, Reachability.HAPPENS, text, is_bad=True, stories=(fatal[0].story,))
 
 
 def _cold_start_verdict(
-    config: ClusterConfig, minimal_sets: Sequence[tuple[int, ...]], analysis: FailureAnalysis
+    cluster: HealthyCluster, minimal_sets: Sequence[tuple[int, ...]], analysis: FailureAnalysis
 ) -> Verdict:
     meaning = "after a power outage, the cluster can become quorate before all nodes are up"
-    if list(minimal_sets) == [tuple(sorted(config.nodeids))]:
+    if list(minimal_sets) == [tuple(sorted(cluster.config.nodeids))]:
         outcome = Reachability.CANNOT_HAPPEN
         text = "all nodes are required: if any node stays down, the others cannot become quorate"
     elif minimal_sets:
         outcome = Reachability.HAPPENS
-        listed = []
-        for nodeids in minimal_sets[:_MAX_COLD_START_SETS]:
-            listed.append(
-                format_nodeids(nodeids) + equivalent_sets_suffix(analysis.count_equivalent(nodeids))
-            )
-        text = f"smallest sets of nodes that can become quorate: {'; '.join(listed)}"
+        classes = cluster.node_classes()
+        listed = [name_equivalent_nodes(nodeids, classes) for nodeids in minimal_sets[:_MAX_COLD_START_SETS]]
+        if len(minimal_sets) > _MAX_COLD_START_SETS:
+            listed.append("certain other sets of nodes")
+        text = f"it is enough to start {', or '.join(listed)}"
     elif analysis.is_limited:
         outcome = Reachability.UNSETTLED
         text = "no set of one or two nodes can become quorate, and there are too many larger sets to check"
@@ -308,8 +315,8 @@ def _memory_verdict(cluster: HealthyCluster, analysis: FailureAnalysis) -> Verdi
     elif stories := analysis.order_dependent_stories():
         simultaneous, sequential = (_name_quorate_nodes(story) for story in stories)
         text = (
-            f"simultaneous failures leave {simultaneous} quorate, "
-            f"but sequential failures leave {sequential} quorate"
+            f"crashes at the same time leave {simultaneous} quorate, "
+            f"but the same crashes one after another leave {sequential} quorate"
         )
         return Verdict(MEMORY, meaning, Reachability.HAPPENS, text, is_bad=False, stories=stories)
     else:
@@ -330,4 +337,4 @@ def _name_quorate_nodes(story: Story) -> str:
     quorate = story[-1].quorate
     if not quorate:
         return "no nodes"
-    return f"{{{format_nodeids(sorted(quorate))}}}"
+    return name_nodes(sorted(quorate))

@@ -18,10 +18,15 @@ from .healthy_cluster import HealthyCluster
 WARNING_PREFIX: Final = "WARNING: "
 """`describe_rules` puts this prefix on each sentence that points out a likely mistake."""
 
-_MAX_EXACT_COUNT: Final = 1_000_000
-
 _MAX_LISTED_RUN: Final = 8
 """The longest run of consecutive node ids that we list in full. Longer runs are shown as a range."""
+
+_DEVICE_BEHAVIORS: Final = {
+    DeviceKind.FFSPLIT: "votes for a partition with at least half of the nodes (ffsplit)",
+    DeviceKind.LMS: "votes for the largest partition (lms)",
+    DeviceKind.EXCLUSIVE: "votes for at most one partition at a time (exclusive)",
+    DeviceKind.CARELESS: "may vote for any nodes, even in several partitions (careless)",
+}
 
 
 def describe_rules(config: ClusterConfig) -> list[str]:
@@ -121,7 +126,7 @@ def describe_device(kind: DeviceKind | None, config: ClusterConfig) -> list[str]
         return []
     if kind is DeviceKind.NONE:
         return ["The quorum device never votes."]
-    sentences = [f"The device is modeled as {kind}; use --device to override this."]
+    sentences = [f"The check assumes that the device {_DEVICE_BEHAVIORS[kind]}; use --device to change this."]
     device = DeviceModel.from_config(kind, config)
     if device.special_nodes:
         winner = f"the half with node {device.special_nodes[0]}"
@@ -158,13 +163,25 @@ def name_nodes(nodeids: Sequence[int]) -> str:
     return f"nodes {', '.join(leading)} and {last}"
 
 
-def equivalent_sets_suffix(count: int) -> str:
-    """Return a suffix such as " (and 2 equivalent sets)", to be appended to a set of nodes.
+def name_equivalent_nodes(nodeids: Sequence[int], classes: Sequence[Sequence[int]]) -> str:
+    """Return a phrase such as "any 2 nodes" that covers `nodeids` and all equivalent sets of nodes.
 
-    `count` is the total number of equivalent sets, including the set that is being shown.
+    `classes` divides the running nodes into groups of interchangeable nodes.
     """
-    if count < 2:
-        return ""
-    if count > _MAX_EXACT_COUNT:
-        return " (and over a million equivalent sets)"
-    return f" (and {pluralize(count - 1, 'equivalent set')})"
+    node_count = sum(map(len, classes))
+    if len(nodeids) == node_count > 1:
+        return "both nodes" if node_count == 2 else f"all {node_count} nodes"
+    if len(classes) == 1 and node_count > 1:
+        return "any one node" if len(nodeids) == 1 else f"any {len(nodeids)} nodes"
+
+    named: list[int] = []
+    phrases = []
+    for members in classes:
+        count = len(set(members).intersection(nodeids))
+        if count == len(members):
+            named.extend(members)
+        elif count:
+            phrases.append(f"any {'one' if count == 1 else count} of {name_nodes(members)}")
+    if named:
+        phrases.insert(0, name_nodes(sorted(named)))
+    return " plus ".join(phrases)

@@ -11,10 +11,11 @@ import jinja2
 
 from .._util.printing import printable
 from .availability import Estimate
-from .descriptions import WARNING_PREFIX, describe_device, equivalent_sets_suffix, format_nodeids
+from .descriptions import WARNING_PREFIX, describe_device
 from .diagram import layout_step
+from .failure_text import FailureText
 from .plot import plot
-from .report import EXIT_OK, EXIT_PROBLEM, Reachability, Report, Verdict, is_problem
+from .report import EXIT_OK, EXIT_PROBLEM, Reachability, Report, Verdict, is_problem, title
 from .scenario import collapse_starts, describe_state
 
 
@@ -51,9 +52,8 @@ def page(
     environment.filters.update(
         collapse_starts=collapse_starts,
         describe_state=describe_state,
-        equivalent_sets_suffix=equivalent_sets_suffix,
         layout_step=layout_step,
-        nodeids=format_nodeids,
+        heading=title,
         verdict_class=_verdict_class,
     )
     rule_warnings = [rule for rule in report.in_words if rule.startswith(WARNING_PREFIX)]
@@ -61,6 +61,7 @@ def page(
     return environment.get_template("report.html").render(
         name=name,
         report=report,
+        describe=FailureText(report),
         summary_class=_summary_class(report),
         verdicts=sorted(report.verdicts, key=lambda verdict: not is_problem(verdict)),
         warnings=[*rule_warnings, *warnings, *report.ignored],

@@ -13,7 +13,7 @@ from typing import Final
 from .availability import MINUTES_PER_YEAR, Estimate
 
 # The plot area, in pixels.
-_LEFT: Final = 80
+_LEFT: Final = 120
 _RIGHT: Final = 545
 _TOP: Final = 12
 _BOTTOM: Final = 250

@@ -20,6 +20,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from typing import Final
 
+from .._util.printing import pluralize
 from ..cluster.rules import MAX_QUORUM
 from ..types import SPLITTING_FLAGS
 from .devices import DeviceKind
@@ -96,7 +97,7 @@ def _rule_out_stuck(cluster: HealthyCluster) -> str | None:
     # devices.
     device_vote = cluster.device is not None and cluster.device.is_qnetd
     if cluster.state_after_start(cluster.nodeids, device_vote=device_vote).quorate:
-        return "the full cluster has enough votes even when the quorum is at its maximum"
+        return "the full cluster always has enough votes"
     return None
 
 
@@ -106,7 +107,9 @@ def _rule_out_flapping(cluster: HealthyCluster, total: int) -> str | None:
     if quorum > majority or not cluster.is_quorate_with(majority, device_vote=False):
         return None
     if not cluster.rules.wait_for_all:
-        return f"a majority has at least {majority} votes, and the quorum is never higher than that"
+        return (
+            f"a majority has at least {pluralize(majority, 'vote')}, and the quorum is never higher than that"
+        )
     if majority > total - min(node.votes for node in cluster.config.nodes):
         return "the only majority is the full cluster"
     return None

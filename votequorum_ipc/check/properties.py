@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from ..cluster import ClusterConfig, Rules
-from .descriptions import format_nodeids
+from .descriptions import name_nodes
 from .healthy_cluster import HealthyCluster
 from .partitions import Side
 from .scenario import StoryStep
@@ -88,11 +88,11 @@ def _find_split_brain(situation: Situation) -> str | None:
     quorate = [partition for partition in situation.partitions if partition.quorate]
     if len(quorate) < 2:
         return None
-    sides = " and ".join(f"{{{format_nodeids(partition.quorate)}}}" for partition in quorate)
-    text = f"{sides} are quorate at the same time"
+    sides = " and on ".join(name_nodes(partition.quorate) for partition in quorate)
+    text = f"separate partitions have quorum on {sides}"
     for partition in quorate:
         if partition.quorate != partition.members:
-            text += f"; only part of partition {{{format_nodeids(partition.members)}}} is quorate"
+            text += f"; {name_nodes(partition.members)} are connected, but not all of them are quorate"
     return text
 
 
@@ -103,7 +103,7 @@ def _find_stuck_cluster(situation: Situation) -> str | None:
     inquorate = [nodeid for nodeid in partition.members if nodeid not in partition.quorate]
     if not inquorate:
         return None
-    text = f"all nodes are up and connected, but there is no quorum on {{{format_nodeids(inquorate)}}}"
+    text = f"all nodes are up and connected, but there is no quorum on {name_nodes(inquorate)}"
     if partition.waiting_for_all:
         text += " (blocked by wait_for_all)"
     return text
@@ -120,8 +120,8 @@ def _find_flapping(before: Situation, after: Situation) -> str | None:
         lost = previously_quorate.intersection(partition.members).difference(partition.quorate)
         if lost:
             return (
-                f"quorum is lost on {{{format_nodeids(sorted(lost))}}}, even though partition "
-                f"{{{format_nodeids(partition.members)}}} has a majority"
+                f"quorum is lost on {name_nodes(sorted(lost))}, even though the partition of "
+                f"{name_nodes(partition.members)} has a majority"
             )
     return None
 

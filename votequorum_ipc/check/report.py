@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from typing import Final
 
@@ -32,6 +32,20 @@ _PROBLEM_SUMMARIES: Final = {
     FLAPPING.name: "a majority can lose quorum",
     COLD_START: "cannot start after a power outage",
 }
+
+# The names are part of the API and of the command line. Reports show these titles instead.
+_TITLES: Final = {
+    ONE_FAILURE: "loss of quorum after a single failure",
+    STUCK.name: "no quorum although all nodes are up",
+    FLAPPING.name: "loss of quorum despite a majority",
+    COLD_START: "quorum after a power outage while some nodes are still down",
+    MEMORY: "the order of node crashes matters",
+}
+
+
+def title(name: str) -> str:
+    """Return the heading that reports use for the property with this name."""
+    return _TITLES.get(name, name)
 
 
 class Reachability(enum.StrEnum):
@@ -62,7 +76,7 @@ class Remedy:
     def __str__(self) -> str:
         if not self.still_bad:
             return self.text
-        return f"{self.text} (remaining problems: {', '.join(self.still_bad)})"
+        return f"{self.text} (remaining problems: {'; '.join(map(title, self.still_bad))})"
 
 
 @dataclass(frozen=True)
@@ -117,6 +131,11 @@ def is_problem(verdict: Verdict) -> bool:
 def summarize_problem(name: str) -> str:
     """Return a phrase such as "split brain possible" for the property with this name."""
     return _PROBLEM_SUMMARIES.get(name, f"{name} possible")
+
+
+def summarize_inconclusive(names: Iterable[str]) -> str:
+    """Return a phrase that lists the problems that were neither found nor ruled out."""
+    return f"not ruled out: {', '.join(map(title, names))}"
 
 
 # The values of `Stopped` are part of the API, so the wording for reports is kept separately.
@@ -229,8 +248,7 @@ class Report:
         if self.bad:
             return "; ".join(parts) + ": see below"
         if self.inconclusive:
-            names = ", ".join(verdict.name for verdict in self.inconclusive)
-            parts.append(f"not settled: {names}")
+            parts.append(summarize_inconclusive(verdict.name for verdict in self.inconclusive))
         return "; ".join(parts)
 
     def _summarize_single_failures(self) -> str:

@@ -19,12 +19,12 @@ from typing import Final
 from ..cluster import Cluster, ClusterConfig
 from ..cluster.cluster import usually_speaks_first
 from ..cluster.effects import Timer
-from .descriptions import format_nodeids
+from .descriptions import name_nodes
 from .events import CancelWaitForAll, Event, ExpectedVotes, Leave, Start, Window
 from .partitions import Side, poll_devices, set_expected
 from .states import State
 
-MESSAGE_ORDER_NOTE: Final = "this depends on which member of a new ring sends its state first"
+MESSAGE_ORDER_NOTE: Final = "this depends on which node sends its state first after the network changes"
 
 _EVENT_INTERVAL: Final = 0.001
 """Seconds between replayed events. This is too short for a last_man_standing window to expire."""
@@ -76,7 +76,7 @@ class StoryStep:
         if not self.down:
             return "all nodes are up"
         running = chain.from_iterable(side.members for side in self.sides)
-        return f"nodes {' '.join(map(str, running))} have started"
+        return f"{name_nodes(sorted(running))} have started"
 
 
 Story = tuple[StoryStep, ...]
@@ -193,20 +193,24 @@ def collapse_starts(story: Story) -> Story:
 
 
 def describe_state(step: StoryStep) -> str:
-    """Describe the partitions after a step, for example "{1 2} quorate; down: 3"."""
+    """Describe the partitions after a step, for example "nodes 1 and 2: quorate; node 3: down"."""
     parts = []
     for side in step.sides:
         if side.quorate == side.members:
             status = "quorate"
         elif side.quorate:
-            status = f"quorate only on {format_nodeids(side.quorate)}"
+            status = f"quorate only on {name_nodes(side.quorate)}"
         elif side.waiting_for_all:
             status = "not quorate, waiting for all nodes"
         else:
             status = "not quorate"
-        parts.append(f"{{{format_nodeids(side.members)}}} {status}")
+        if side.voted_for == side.members:
+            status += ", with the device's vote"
+        elif side.voted_for:
+            status += f", with the device's vote on {name_nodes(side.voted_for)}"
+        parts.append(f"{name_nodes(side.members)}: {status}")
     if step.down:
-        parts.append(f"down: {format_nodeids(step.down)}")
+        parts.append(f"{name_nodes(step.down)}: down")
     return "; ".join(parts)
 
 

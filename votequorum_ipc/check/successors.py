@@ -137,7 +137,7 @@ class Successors:
         if self.cluster.rules.config.last_man_standing and not self.windows_in_order:
             omitted.append("last_man_standing windows that expire at different times")
         if not self.symmetry.is_exact:
-            omitted.append("states that differ only in the order in which equivalent nodes send messages")
+            omitted.append("some of the orders in which the nodes can exchange messages")
         return omitted
 
     # Nodes

@@ -17,4 +17,4 @@ def test_progress_is_printed_only_on_a_tty(is_terminal, count, capsys, monkeypat
         printer(Progress(states, 5, 3, 1.0, found=(("split brain", "two sides"),)))
     printed = capsys.readouterr().err
     assert printed.count("split brain: two sides\n") == count
-    assert printed.count("20 states, 5 queued, depth 3") == count
+    assert printed.count("found 20 situations to check in 1 s, 5 to go") == count

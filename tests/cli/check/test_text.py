@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import shlex
 from pathlib import Path
 
 import pytest
@@ -24,3 +26,46 @@ def test_warnings_follow_summary_line(text: str, cause: str, tmp_path: Path) -> 
     assert title == "Warnings"
     assert first.strip().startswith(cause)
     assert cause not in "".join(others)
+
+
+def report(directory: Path, text: str, *options: str) -> str:
+    return run("--no-remedies", *options, write(directory, text)).stdout
+
+
+@pytest.mark.parametrize(
+    ("text", "event", "result"),
+    [
+        (conf(1), "node 1 crashes", "quorum is lost"),
+        (conf(2, "two_node: 1"), "any one node crashes", "the other node keeps quorum"),
+        (conf(2, "two_node: 1"), "both nodes crash", "quorum is lost"),
+        (conf(2, "two_node: 1"), "any one node is cut off from the other nodes", "both sides keep quorum"),
+        (conf(2, "auto_tie_breaker: 1"), "node 1 is cut off from the other nodes", "only that node keeps"),
+        (conf(2, "auto_tie_breaker: 1"), "node 2 crashes", "the other node keeps quorum"),
+        (conf(4, "auto_tie_breaker: 1"), "node 1 plus any one of nodes 2, 3 and 4 crash", "quorum is lost"),
+        (conf(5), "any 2 nodes crash", "the other nodes keep quorum"),
+        (conf(2, "device {", "model: x", "}"), "the quorum device fails", "quorum is kept"),
+    ],
+)
+def test_failure_row_covers_equivalent_nodes(text: str, event: str, result: str, tmp_path: Path) -> None:
+    assert re.search(f"^  {event} +{result}", report(tmp_path, text, "--faults", "1"), re.MULTILINE)
+
+
+@pytest.mark.parametrize(
+    "text", [conf(2), conf(3, "expected_votes: 7"), conf(3, "auto_tie_breaker: 1", "wait_for_all: 1")]
+)
+def test_printed_accept_options_work(text: str, tmp_path: Path) -> None:
+    """Headings differ from the names that --accept takes, so each problem must show its name."""
+    options = " ".join(re.findall(r"pass (--accept .*)", report(tmp_path, text)))
+    assert run("--no-remedies", *shlex.split(options), write(tmp_path, text)).exit_code == 0
+    assert options
+
+
+def test_node_id_does_not_read_as_a_count(tmp_path: Path) -> None:
+    text = conf(3).replace("nodeid: 1", "nodeid: 1\nquorum_votes: 3")
+    assert "it is enough to start node 1\n" in report(tmp_path, text)
+
+
+def test_possible_verdict_gives_its_reason(tmp_path: Path) -> None:
+    printed = report(tmp_path, conf(2, "wait_for_all: 1", "device {", "model: x", "}"))
+    assert "no quorum although all nodes are up: possible\n" in printed
+    assert "this may not occur in a real cluster: the quorum device would have to withhold" in printed

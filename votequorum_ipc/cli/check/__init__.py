@@ -167,7 +167,7 @@ def _report(options: Options) -> int:
     if shows_counterexample:
         print_counterexample(results, options)
     else:
-        print_results(results, as_json=options.as_json)
+        print_results(results, options.accepted, as_json=options.as_json)
 
     if options.html and not write_page(results[0], options.html, options.accepted):
         return FAILED

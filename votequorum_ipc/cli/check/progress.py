@@ -8,6 +8,7 @@ from typing import Final
 import click
 
 from ...check import Progress
+from ...check.report import title
 from ..common import printable
 
 _ERASE_LINE: Final = "\r\033[K"
@@ -29,8 +30,8 @@ class ProgressPrinter:
         for name, detail in progress.found:
             if name not in self._printed:
                 self._printed.add(name)
-                show_status(f"{name}: {printable(detail)}\n")
+                show_status(f"{printable(title(name))}: {printable(detail)}\n")
         show_status(
-            f"{progress.states} states, {progress.waiting} queued, depth {progress.depth}, "
-            f"{progress.seconds:.0f} s; press Ctrl-C for partial results"
+            f"found {progress.states} situations to check in {progress.seconds:.0f} s, "
+            f"{progress.waiting} to go; press Ctrl-C for partial results"
         )

@@ -13,7 +13,13 @@ from ...check import Bounds, DeviceKind, Property, Report, Stopped, check
 from ...check.availability import Estimate
 from ...check.qdevice_keys import device_kind, startup_error, unchecked_device_settings
 from ...check.remedies import with_remedies
-from ...check.report import EXIT_INCONCLUSIVE, EXIT_OK, EXIT_PROBLEM, summarize_problem
+from ...check.report import (
+    EXIT_INCONCLUSIVE,
+    EXIT_OK,
+    EXIT_PROBLEM,
+    summarize_inconclusive,
+    summarize_problem,
+)
 from ...check.report_json import availability_json, report_json
 from ...check.search import MIN_SECONDS
 from ...node.json_values import status_json
@@ -120,7 +126,7 @@ def exit_reason(report: Report, accepted: Collection[str]) -> str:
     if problems:
         return "; ".join(map(summarize_problem, problems))
     inconclusive = [verdict.name for verdict in report.inconclusive if verdict.name not in accepted]
-    return f"not settled: {', '.join(inconclusive)}"
+    return summarize_inconclusive(inconclusive)
 
 
 def _device(source: Source, options: Options) -> DeviceKind | None:

@@ -8,8 +8,8 @@ from typing import Any
 
 import click
 
-from ...check import Progress, Reachability
-from ...check.report import EXIT_INCONCLUSIVE, EXIT_OK, EXIT_PROBLEM
+from ...check import Progress
+from ...check.report import EXIT_INCONCLUSIVE, EXIT_OK, EXIT_PROBLEM, title
 from ...check.report_json import verdict_json
 from ...check.suggest import Goal, Requirement, Suggestion, quorum_section, suggestions
 from ..common import print_json
@@ -68,7 +68,7 @@ def _exit_status(found: Sequence[Suggestion]) -> tuple[int, str]:
 
 
 def _show_progress(name: str, progress: Progress) -> None:
-    show_status(f"{name}: {progress.states} states, {progress.seconds:.0f} s")
+    show_status(f"{name}: {progress.states} situations, {progress.seconds:.0f} s")
 
 
 def _print_suggestion(number: int, suggestion: Suggestion) -> None:
@@ -76,10 +76,9 @@ def _print_suggestion(number: int, suggestion: Suggestion) -> None:
     for cost in suggestion.costs:
         click.echo(f"   - {cost}")
     verdicts = [verdict for verdict in suggestion.report.verdicts if verdict.is_bad]
-    for outcome in Reachability:
-        names = [verdict.name for verdict in verdicts if verdict.outcome is outcome]
-        if names:
-            click.echo(f"   {outcome}: {', '.join(names)}")
+    for answer in dict.fromkeys(verdict.answer for verdict in verdicts):
+        titles = [title(verdict.name) for verdict in verdicts if verdict.answer == answer]
+        click.echo(f"   {answer}: {'; '.join(titles)}")
     for line in quorum_section(suggestion).splitlines():
         click.echo(f"     {line}")
 

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import shlex
+from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
 import click
 from rich.table import Table
 from rich.text import Text
 
-from ...check import Reachability, Report, Verdict
-from ...check.descriptions import WARNING_PREFIX, describe_device, equivalent_sets_suffix, format_nodeids
-from ...check.report import EXIT_INCONCLUSIVE, EXIT_OK, EXIT_PROBLEM, is_problem
+from ...check import Reachability, Report, Stopped, Story, Verdict
+from ...check.descriptions import WARNING_PREFIX, describe_device
+from ...check.failure_text import FailureText
+from ...check.report import EXIT_INCONCLUSIVE, EXIT_OK, EXIT_PROBLEM, is_problem, title
 from ...check.scenario import collapse_starts, describe_state
 from ..common import print_json, printable
 from ..common.tables import rendered
@@ -33,14 +35,14 @@ _MAX_FATAL_SETS: Final = 6
 _Renderable = str | Text | Table
 
 
-def print_results(results: Sequence[Result], *, as_json: bool) -> None:
+def print_results(results: Sequence[Result], accepted: Collection[str], *, as_json: bool) -> None:
     """Print the full report for a single result, or a comparison table for several."""
     if as_json:
         print_json([result.to_json() for result in results])
         return
     parts: list[_Renderable]
     if len(results) == 1:
-        parts = list(_full_report(results[0]))
+        parts = list(_full_report(results[0], accepted))
     else:
         parts = [_comparison_table(results)]
     click.echo(rendered([*parts, *estimate_lines(results)]))
@@ -59,7 +61,7 @@ def estimate_lines(results: Sequence[Result]) -> Iterator[str]:
             yield f"{printable(result.source.name)}: {result.estimate.availability}"
 
 
-def _full_report(result: Result) -> Iterator[_Renderable]:
+def _full_report(result: Result, accepted: Collection[str]) -> Iterator[_Renderable]:
     report = result.report
     rule_warnings = [rule for rule in report.in_words if rule.startswith(WARNING_PREFIX)]
     rules = [rule for rule in report.in_words if rule not in rule_warnings]
@@ -69,12 +71,14 @@ def _full_report(result: Result) -> Iterator[_Renderable]:
     yield from _section("Warnings", [*rule_warnings, *result.warnings, *report.ignored])
     yield from _failure_table(report)
     for verdict in sorted(report.verdicts, key=lambda verdict: not is_problem(verdict)):
-        yield from _verdict(verdict)
-    yield ""
-    yield from _section("Effective rules", [*rules, *describe_device(report.device, report.config)])
+        yield from _verdict(verdict, accepted)
+    yield from _section(
+        "How this cluster counts votes", [*rules, *describe_device(report.device, report.config)]
+    )
     for heading, lines in result.closing_sections().items():
         yield from _section(heading, lines)
-    yield str(report.effort)
+    if report.effort.stopped is Stopped.TIME:
+        yield "The check ran out of time. To give it more, pass --seconds."
 
 
 def _comparison_table(results: Sequence[Result]) -> Table:
@@ -87,7 +91,7 @@ def _comparison_table(results: Sequence[Result]) -> Table:
     for report in reports:
         names.extend(verdict.name for verdict in report.verdicts)
     for name in dict.fromkeys(names):
-        table.add_row(name, *(_answer(report, name) for report in reports))
+        table.add_row(printable(title(name)), *(_answer(report, name) for report in reports))
 
     fewest_failures = []
     fewest_nodes = []
@@ -95,7 +99,7 @@ def _comparison_table(results: Sequence[Result]) -> Table:
         fewest_failures.append(min((failure.size for failure in report.fatal_sets), default=0))
         fewest_nodes.append(min(map(len, report.cold_start), default=0))
     table.add_row("failures needed to lose quorum", *map(str, fewest_failures))
-    table.add_row("nodes needed to start", *map(str, fewest_nodes))
+    table.add_row("nodes needed after a power outage", *map(str, fewest_nodes))
     return table
 
 
@@ -114,49 +118,52 @@ def _section(heading: str, lines: Sequence[str]) -> Iterator[str]:
 
 
 def _failure_table(report: Report) -> Iterator[_Renderable]:
-    table = Table(box=None, pad_edge=False, padding=(0, 3, 0, 2))
-    table.add_column("if these fail")
-    table.add_column("these stay quorate")
-    has_equivalents = any(failure.alike > 1 for failure in report.failures)
-    if has_equivalents:
-        table.add_column("equivalent cases")
+    describe = FailureText(report)
+    table = Table(box=None, pad_edge=False, padding=(0, 3, 0, 0))
+    table.add_column("If this happens in a healthy cluster")
+    table.add_column("Result")
     for failure in report.failures[:_MAX_FAILURE_ROWS]:
-        row: list[str | Text] = [str(failure)]
-        if failure.is_fatal:
-            row.append(Text("none", "bold red"))
-        else:
-            row.append(Text(format_nodeids(failure.goes_on), "green"))
-        if failure.alike > 1:
-            row.append(str(failure.alike - 1))
-        table.add_row(*row)
+        is_bad = failure.is_fatal or describe.is_split_brain(failure)
+        result = Text(describe.result(failure), "bold red" if is_bad else "green")
+        table.add_row(f"  {describe.event(failure)}", result)
     yield table
     if len(report.failures) > _MAX_FAILURE_ROWS:
-        yield f"  ... and {len(report.failures) - _MAX_FAILURE_ROWS} more; use --json to see all"
+        yield f"  ... and {len(report.failures) - _MAX_FAILURE_ROWS} more; use --html or --json to see all"
+    yield ""
 
-    fatal_sets = []
-    for failure in report.fatal_sets[:_MAX_FATAL_SETS]:
-        fatal_sets.append(f"{failure}{equivalent_sets_suffix(failure.alike)}")
+    fatal_sets = [describe.event(failure) for failure in report.fatal_sets[:_MAX_FATAL_SETS]]
     if len(report.fatal_sets) > _MAX_FATAL_SETS:
-        fatal_sets.append("...")
-    yield f"  Smallest sets of failures that cause loss of quorum: {'; '.join(fatal_sets)}"
+        fatal_sets.append(f"... and {len(report.fatal_sets) - _MAX_FATAL_SETS} more")
+    yield from _section("Quorum is lost as soon as", fatal_sets)
+
+
+def _verdict(verdict: Verdict, accepted: Collection[str]) -> Iterator[_Renderable]:
+    style = _OUTCOME_STYLES[verdict.outcome] if verdict.is_bad else "cyan"
+    yield Text.assemble((printable(title(verdict.name)), "bold"), ": ", (verdict.answer, style))
+    if verdict.outcome is not Reachability.CANNOT_HAPPEN and verdict.is_bad:
+        yield f"  meaning: {printable(verdict.meaning)}"
+    if verdict.stories:
+        yield f"  example: {printable(verdict.text)}"
+    else:
+        yield f"  {printable(verdict.text)}"
+    for omission in verdict.not_looked_at:
+        yield f"  not checked: {omission}"
+    yield from _scenarios(verdict.stories)
+    if verdict.caveat:
+        yield f"  this may not occur in a real cluster: {verdict.caveat}"
+    for remedy in verdict.remedies:
+        yield f"  verified remedy: {printable(str(remedy))}"
+    if is_problem(verdict) and verdict.name in accepted:
+        yield "  accepted: this does not affect the exit status"
+    elif is_problem(verdict):
+        yield f"  to accept this risk, pass --accept {printable(shlex.quote(verdict.name))}"
     yield ""
 
 
-def _verdict(verdict: Verdict) -> Iterator[_Renderable]:
-    style = _OUTCOME_STYLES[verdict.outcome] if verdict.is_bad else "cyan"
-    yield Text.assemble((verdict.name, "bold"), ": ", (verdict.answer, style))
-    if verdict.outcome is not Reachability.CANNOT_HAPPEN:
-        yield f"  ({verdict.meaning})"
-    yield f"  {printable(verdict.text)}"
-    for omission in verdict.not_looked_at:
-        yield f"  not checked: {omission}"
-    for story_number, story in enumerate(verdict.stories, 1):
-        if len(verdict.stories) > 1:
+def _scenarios(stories: Sequence[Story]) -> Iterator[str]:
+    for story_number, story in enumerate(stories, 1):
+        if len(stories) > 1:
             yield f"  scenario {story_number}:"
-        for step_number, step in enumerate(collapse_starts(story)):
-            yield f"{step_number:4}. {step.text}"
-            yield f"      {describe_state(step)}"
-    for remedy in verdict.remedies:
-        yield f"  verified remedy: {remedy}"
-    if is_problem(verdict):
-        yield ""
+        for step_number, step in enumerate(collapse_starts(story), 1):
+            yield f"{step_number:5}. {step.text}"
+            yield f"       {describe_state(step)}"

@@ -1,0 +1,54 @@
+"""Describe failures and their results in the words of the text and HTML reports."""
+
+from __future__ import annotations
+
+from .descriptions import name_equivalent_nodes, name_nodes
+from .failures import Failure
+from .healthy_cluster import HealthyCluster
+from .report import Report
+
+
+class FailureText:
+    """Describes the failures in one report. A description covers all equivalent sets of nodes."""
+
+    def __init__(self, report: Report) -> None:
+        absent = report.failures[0].story[0].down
+        cluster = HealthyCluster(report.config, report.device, absent)
+        self._nodeids = cluster.nodeids
+        self._classes = cluster.node_classes()
+
+    def event(self, failure: Failure) -> str:
+        """Return a clause such as "any 2 nodes crash"."""
+        events = []
+        if failure.nodeids:
+            nodes = name_equivalent_nodes(failure.nodeids, self._classes)
+            if failure.cut_off:
+                events.append(f"{nodes} is cut off from the other nodes")
+            elif len(failure.nodeids) == 1:
+                events.append(f"{nodes} crashes")
+            else:
+                events.append(f"{nodes} crash")
+        if failure.device:
+            events.append("the quorum device fails")
+        return " and ".join(events)
+
+    def result(self, failure: Failure) -> str:
+        """Return a clause such as "the other nodes keep quorum"."""
+        others = tuple(nodeid for nodeid in self._nodeids if nodeid not in failure.nodeids)
+        if failure.is_fatal:
+            return "quorum is lost"
+        if self.is_split_brain(failure):
+            return "both sides keep quorum (split brain)"
+        if failure.goes_on == failure.nodeids:
+            return "only that node keeps quorum"
+        if failure.goes_on != others:
+            return f"quorum is kept only on {name_nodes(failure.goes_on)}"
+        if not failure.nodeids:
+            return "quorum is kept"
+        if len(others) == 1:
+            return "the other node keeps quorum"
+        return "the other nodes keep quorum"
+
+    @staticmethod
+    def is_split_brain(failure: Failure) -> bool:
+        return sum(1 for side in failure.story[-1].sides if side.quorate) > 1
