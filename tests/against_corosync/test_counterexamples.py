@@ -50,6 +50,10 @@ CASES = {
     "auto_tie_breaker": Case(
         ClusterConfig.of(4, auto_tie_breaker=TieBreaker.LOWEST), {"auto_tie_breaker": 1}, faults=2
     ),
+    "an odd tie breaker": Case(
+        ClusterConfig.of(3, auto_tie_breaker=TieBreaker.LOWEST, wait_for_all=True),
+        {"auto_tie_breaker": 1, "wait_for_all": 1},
+    ),
     "lms of corosync-qnetd": Case(
         ClusterConfig.of(3, device=DeviceConfig(votes=2)), device=DeviceKind.LMS, device_votes=2
     ),
@@ -139,12 +143,12 @@ class Replay:
         self.handles[nodeid].qdevice_poll(DEVICE, True, RingId(*(int(part, 16) for part in rings[-1])))
 
 
-SLOW = "lms of corosync-qnetd"
-"""In this case's counterexample, corosync waits 30 seconds for a device."""
+SLOW = ("lms of corosync-qnetd", "an odd tie breaker")
+"""In the first of these cases, corosync waits 30 seconds for a device."""
 
 
 @pytest.fixture(
-    params=[pytest.param(name, marks=[pytest.mark.thorough] if name == SLOW else []) for name in CASES]
+    params=[pytest.param(name, marks=[pytest.mark.thorough] if name in SLOW else []) for name in CASES]
 )
 def case(request: pytest.FixtureRequest) -> Case:
     return CASES[request.param]
