@@ -172,7 +172,7 @@ def test_members_example_lists_missing_node(start_cluster) -> None:
     cluster[3].stop()
     cluster.wait_agreed()
     done = cluster[1].run([sys.executable, "-c", program])
-    documented = block("check-in-a-script", "console").removeprefix("$ python members.py\n")
+    documented = block("check-in-a-script", "console")
     assert (done.stdout, done.stderr, done.returncode) == (documented, "", 0)
 
 
