@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from functools import cache
-from itertools import permutations
+from itertools import combinations_with_replacement, permutations, product
 
 import pytest
 
@@ -138,6 +138,30 @@ def test_search_reports_no_false_positives(name: str) -> None:
     reasons = ruled_out(whole)
     search = Search(Successors(whole), [one for one in BUILT_IN if one.name in reasons], Bounds()).run()
     assert (search.found, search.stopped) == ({}, Stopped.COMPLETE)
+
+
+def weighted(votes: Iterable[int], device_votes: int) -> ClusterConfig:
+    nodes = tuple(NodeConfig(nodeid, votes=count) for nodeid, count in enumerate(votes, 1))
+    return ClusterConfig(nodes, device=DeviceConfig(votes=device_votes))
+
+
+@pytest.mark.parametrize("votes", [(0, 1, 2), (0, 1, 1, 1)])
+def test_node_without_votes_can_cause_split_brain(votes: tuple[int, ...]) -> None:
+    """After a restart, the device's votes alone make that node quorate."""
+    assert "split brain" not in ruled_out(HealthyCluster(weighted(votes, 2)))
+
+
+@pytest.mark.thorough
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("kind", [DeviceKind.EXCLUSIVE, DeviceKind.FFSPLIT])
+@pytest.mark.parametrize("nodes", [2, 3])
+def test_proofs_hold_for_unequal_votes(nodes: int, kind: DeviceKind) -> None:
+    for votes, device_votes in product(combinations_with_replacement(range(4), nodes), (1, 2, 3)):
+        if not any(votes):
+            continue
+        whole = HealthyCluster(weighted(votes, device_votes), kind)
+        proved = [one for one in BUILT_IN if one.name in ruled_out(whole)]
+        assert Search(Successors(whole), proved, Bounds()).run().found == {}, (votes, device_votes)
 
 
 @pytest.mark.parametrize(

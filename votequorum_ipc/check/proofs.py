@@ -79,8 +79,9 @@ def _rule_out_split_brain(cluster: HealthyCluster, total: int) -> str | None:
         return "no partition has enough votes to be quorate, even with the device's vote"
     if 2 * with_device > total:
         return f"a partition needs {with_device} of {total} votes even with the device's vote"
-    if cluster.device.kind is DeviceKind.FFSPLIT:
-        # ffsplit never votes for less than half of the cluster.
+    has_equal_votes = len({node.votes for node in cluster.config.nodes}) == 1
+    if cluster.device.kind is DeviceKind.FFSPLIT and has_equal_votes:
+        # ffsplit never votes for less than half of the nodes.
         with_device = max(with_device, (total + 1) // 2)
     if without_device + with_device <= total or cluster.device.kind not in _EXCLUSIVE_DEVICES:
         return None
@@ -124,4 +125,6 @@ def _minimum_votes(cluster: HealthyCluster, total: int, *, device_vote: bool) ->
     def is_quorate(votes: int) -> bool:
         return cluster.is_quorate_with(votes, device_vote=device_vote)
 
-    return 1 + bisect_left(range(1, total + 1), True, key=is_quorate)
+    # A partition has at least one member, but that member may have no votes.
+    fewest = 1 if all(node.votes for node in cluster.config.nodes) else 0
+    return fewest + bisect_left(range(fewest, total + 1), True, key=is_quorate)
