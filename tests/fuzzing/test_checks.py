@@ -10,8 +10,9 @@ from hypothesis import Phase, assume, given, settings
 from hypothesis import strategies as st
 
 from votequorum_ipc import TryAgain
-from votequorum_ipc.fuzzing import ProgramFailed, attack, attacker, check_client, check_server, serving
-from votequorum_ipc.strategies import attacks, fuzz_settings, server_scripts
+from votequorum_ipc.fuzzing import ProgramFailed, attack, attacker, check_client, check_server, runs, serving
+from votequorum_ipc.fuzzing.reduction import fewer_steps
+from votequorum_ipc.strategies import attacks, cases, fuzz_settings, server_scripts
 from votequorum_ipc.strategies.cases import (
     Act,
     AlmostValid,
@@ -249,3 +250,24 @@ def test_server_that_rejects_everyone_fails(monkeypatch):
     monkeypatch.setattr(attacker, "_EXIT_TIMEOUT", 0)
     with pytest.raises(ProgramFailed, match="another client was not served"):
         check_server([sys.executable, "-IS", "-c", REJECTING], f"@{NAME}", (CONNECT,), timeout=0.2)
+
+
+def test_partly_shrunk_crash_shows_fewer_steps(c_server, monkeypatch):
+    monkeypatch.setattr(runs, "SHRINK_LIMIT", 0)
+
+    @settings(few, phases=[Phase.generate, Phase.shrink])
+    @given(st.integers(0, 1))
+    def check(_):
+        steps = (CONNECT, GETINFO, GETINFO, UNKNOWN_NODE, GETINFO)
+        check_server(command(c_server, "shm", "ignored-error"), ADDRESS, steps)
+
+    with pytest.raises(ProgramFailed) as failure:
+        check()
+    [note] = [note for note in failure.value.__notes__ if note.startswith("Shrinking ran out of time")]
+    assert eval(note.partition("\n")[2], vars(cases)) == (CONNECT, UNKNOWN_NODE)
+
+
+def test_reduction_keeps_requests_with_their_service():
+    cmap = Connect(0, "cmap")
+    steps = (CONNECT, GETINFO, cmap, GETINFO, UNKNOWN_NODE, GETINFO)
+    assert fewer_steps(steps, lambda candidate: UNKNOWN_NODE in candidate) == (CONNECT, cmap, UNKNOWN_NODE)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import math
 import os
 import subprocess
@@ -20,6 +21,7 @@ from .command import Command, serving
 from .leaks import find_leak, held_resources
 from .pauses import default_idle_timeout, longest_pause, remember_pause
 from .processes import describe_exit, output_excerpt, wait_for_exit
+from .reduction import fewer_steps
 from .server import running_server
 
 # isort: split
@@ -27,6 +29,7 @@ from .server import running_server
 # because its error message explains what to install.
 from hypothesis import currently_in_test_context
 
+from .engine import format_case
 from .runs import Run, run_case
 
 _UBSAN_SUPPRESSIONS: Final = Path(__file__).with_name("ubsan.supp")
@@ -40,6 +43,9 @@ error, and UndefinedBehaviorSanitizer would let the program continue."""
 
 _EXIT_TIMEOUT: Final = 1.0
 """Seconds to wait for the exit status of a server that has stopped responding."""
+
+_REDUCTION_TIMEOUT: Final = 1.0
+"""The timeout while we remove steps from a crash. A hang is of no interest then."""
 
 _GRACE_FRACTION: Final = 0.2
 """The fraction of the timeout within which a client must exit once the healthy server disconnects it."""
@@ -102,26 +108,50 @@ def check_server(
 
     def check(run: Run) -> None:
         __tracebackhide__ = True
-        services = sorted({step.service for step in steps if isinstance(step, Connect)})
-        with serving(command, address, services=services or None, env=_environment(run)) as process:
+        try:
+            _run_server(command, address, steps, probe, check_leaks, run)
+        except ProgramFailed as error:
+            if run.is_partly_shrunk and not run.timed_out:
+                fewer = fewer_steps(steps, functools.partial(fails_with, str(error)))
+                if len(fewer) < len(steps):
+                    error.add_note(
+                        f"Shrinking ran out of time. These steps fail too:\n{format_case(fewer)}\n"
+                    )
+            raise
 
-            def attack_once() -> None:
-                __tracebackhide__ = True
-                verdict = _attack(address, steps, run.timeout, probe)
-                if verdict != SERVED:
-                    raise ProgramFailed(f"{command[0]} {_diagnose(process, verdict, run)}")
-
-            if not check_leaks:
-                attack_once()
-                return
-            before = held_resources(process.pid)
-            attack_once()
-            if leak := find_leak(process.pid, before, attack_once, run.timeout):
-                run.timed_out = True
-                amounts = ", ".join(f"{count} x {kind}" for kind, count in sorted(leak.items()))
-                raise ProgramFailed(f"{command[0]} leaks with each attack: {amounts}")
+    def fails_with(message: str, candidate: Sequence[Step]) -> bool:
+        run = Run(min(timeout, _REDUCTION_TIMEOUT), is_reported=False)
+        try:
+            _run_server(command, address, candidate, probe, check_leaks, run)
+        except (ProgramFailed, RuntimeError, TimeoutError) as error:
+            return str(error) == message
+        return False
 
     run_case(command, steps, timeout, check)
+
+
+def _run_server(
+    command: Command, address: str, steps: Sequence[Step], probe: bytes | None, check_leaks: bool, run: Run
+) -> None:
+    __tracebackhide__ = True
+    services = sorted({step.service for step in steps if isinstance(step, Connect)})
+    with serving(command, address, services=services or None, env=_environment(run)) as process:
+
+        def attack_once() -> None:
+            __tracebackhide__ = True
+            verdict = _attack(address, steps, run.timeout, probe)
+            if verdict != SERVED:
+                raise ProgramFailed(f"{command[0]} {_diagnose(process, verdict, run)}")
+
+        if not check_leaks:
+            attack_once()
+            return
+        before = held_resources(process.pid)
+        attack_once()
+        if leak := find_leak(process.pid, before, attack_once, run.timeout):
+            run.timed_out = True
+            amounts = ", ".join(f"{count} x {kind}" for kind, count in sorted(leak.items()))
+            raise ProgramFailed(f"{command[0]} leaks with each attack: {amounts}")
 
 
 def _attack(address: str, steps: Sequence[Step], timeout: float, probe: bytes | None) -> str:

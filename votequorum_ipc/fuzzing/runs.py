@@ -25,7 +25,7 @@ from .engine import EngineCase, current_case, format_case
 
 T = TypeVar("T")
 
-SHRINK_LIMIT: Final = 45.0
+SHRINK_LIMIT: Final = 35.0
 """Seconds after the first failure at which we stop shrinking."""
 
 SLOW_SHRINK_LIMIT: Final = 20.0
@@ -46,6 +46,8 @@ class Run:
     timeout: float
     is_reported: bool
     """False if this run is an intermediate attempt at shrinking, which hypothesis won't print."""
+    is_partly_shrunk: bool = False
+    """True if this is the final run, and the deadline has stopped the shrinking."""
     timed_out: bool = False
     """The check sets this if the run has waited for its timeout."""
 
@@ -126,7 +128,8 @@ class Search:
         key = (self._calls, hash(repr(case)))
         self._calls += 1
         if self.test_case.is_final:
-            outcome = _execute(command, case, Run(timeout, is_reported=True), check)
+            run = Run(timeout, is_reported=True, is_partly_shrunk=time.monotonic() > self._deadline)
+            outcome = _execute(command, case, run, check)
             self.is_finished = True
             if outcome.error is None and key in self._timed_out:
                 return self._confirmed_instead_of(outcome)
