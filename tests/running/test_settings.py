@@ -51,38 +51,50 @@ def test_lock_waits_only_if_cluster_can_split(votes: tuple[int, ...]) -> None:
                 assert unsafe_reason(info, cmap_keys(config)) == "", (config, partition)
 
 
+def ever_waits(config: ClusterConfig) -> bool:
+    """Return whether the lock waits in any quorate partition."""
+    infos = []
+    for partition in partitions(config):
+        infos += [partition.with_vote, partition.without_vote]
+    return any(info.quorate and not may_lock(info, config) for info in infos)
+
+
+def split_brain(config: ClusterConfig, faults: int) -> Reachability:
+    report = check(config, device=DeviceKind.EXCLUSIVE, bounds=Bounds(faults=faults))
+    [verdict] = report.verdicts_on("split brain")
+    return verdict.outcome
+
+
+@small_clusters
+def test_lock_waits_unless_check_proves_safety(votes: tuple[int, ...]) -> None:
+    """`check` proves safety by counting votes, without a search.
+
+    The proof assumes that a partition can have any number of votes, so it can fail for a safe cluster in
+    which no node has a single vote.
+    """
+    for config in configurations([votes]):
+        if split_brain(config, faults=0) is Reachability.CANNOT_HAPPEN:
+            assert not ever_waits(config), config
+        elif 1 in votes:
+            assert ever_waits(config), config
+
+
 @pytest.mark.parametrize(
     "votes",
     [
-        (1, 1),
         (1, 2),
+        (2, 3),
         *(
             pytest.param(votes, marks=pytest.mark.thorough)
-            for votes in [
-                (1,) * 3,
-                (1,) * 4,
-                (1,) * 5,
-                (1,) * 6,
-                (1,) * 7,
-                (1, 1, 2),
-                (1, 2, 3),
-                (1, 1, 2, 2),
-                (2, 2, 2),
-            ]
+            for votes in [(1,) * 3, (1,) * 4, (1, 1, 2), (2,) * 3]
         ),
     ],
     ids=lambda votes: "+".join(map(str, votes)),
 )
-def test_lock_waits_exactly_if_check_finds_split_brain(votes: tuple[int, ...]) -> None:
+def test_lock_waits_if_check_finds_split_brain(votes: tuple[int, ...]) -> None:
+    """The lock must not wait otherwise. The search is too slow for larger clusters."""
     for config in configurations([votes]):
-        [verdict] = check(config, device=DeviceKind.EXCLUSIVE, bounds=Bounds(faults=2)).verdicts_on(
-            "split brain"
-        )
-        infos = []
-        for partition in partitions(config):
-            infos += [partition.with_vote, partition.without_vote]
-        waits = any(info.quorate and not may_lock(info, config) for info in infos)
-        assert verdict.outcome is (Reachability.HAPPENS if waits else Reachability.CANNOT_HAPPEN), config
+        assert ever_waits(config) == (split_brain(config, faults=2) is Reachability.HAPPENS), config
 
 
 def test_nodes_without_ids_are_counted() -> None:
