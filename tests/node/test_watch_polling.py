@@ -11,6 +11,7 @@ import trio
 
 from harness.backends import all_backends
 from harness.waiting import DEADLINE, eventually
+from tests.simulation.history import slow_daemons
 from tests.support import assert_no_leaks
 from votequorum_ipc import (
     BeingDecided,
@@ -216,6 +217,17 @@ async def test_slow_daemon_is_not_reported_as_hung(autojump_clock, cluster, watc
     cluster.kill(3)
     view = await Poller(watcher, 0).next_view(within=5)
     assert (view.quorate, len(view.members)) == (True, 2)
+
+
+@pytest.mark.parametrize("patience", [30, None])
+async def test_polling_watcher_connects_to_slow_daemon(autojump_clock, patience):
+    """Each response shows that corosync is alive, so the grace period grows until connecting fits into it."""
+    with slow_daemons(0.05, seed=0):
+        async with (
+            simulated_cluster(1) as cluster,
+            watch_quorum(cluster.address(1), patience=patience) as watcher,
+        ):
+            assert (await Poller(watcher, 0).next_view(within=20)).quorate
 
 
 async def test_cancelled_anext_leaves_no_stale_view(autojump_clock, cluster, watcher):

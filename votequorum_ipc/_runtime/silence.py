@@ -45,7 +45,7 @@ class SilenceScope:
         self.has_response = False
         """Whether the daemon has responded during the block."""
         self.waited = 0.0
-        """How long the daemon has kept the block waiting, in seconds. Not measured without a timeout."""
+        """How long the daemon has kept the block waiting, in seconds."""
         self._seconds = seconds
         self._earlier_silence = earlier_silence
 
@@ -58,8 +58,7 @@ class SilenceScope:
     def __enter__(self) -> Self:
         self.caller = _caller()
         self._outer = _enclosing.get()
-        if self._seconds < INFINITY:
-            _enclosing.set((*self._outer, self))
+        _enclosing.set((*self._outer, self))
         return self
 
     def __exit__(self, exc_type: type[BaseException] | None, error: object, /, *_: object) -> bool:
