@@ -43,6 +43,8 @@ class Record:
     """The results of each task."""
     work: list[tuple[float, bool]] = field(default_factory=list)
     """The times at which `run_while_quorate` started (True) and stopped (False) its function."""
+    overruns: list[tuple[float, float]] = field(default_factory=list)
+    """The times at which a call's timeout expired, and at which the call ended."""
 
 
 class Program:
@@ -126,6 +128,8 @@ class Program:
             view = await self._backend.current(watcher, timeout, steps)
         else:
             view = await self._backend.next_view(watcher, timeout, steps)
+        if self._now() > called_at + timeout:
+            self.record.overruns.append((called_at + timeout, self._now()))
         if view is not None:
             results.append(Result(called_at, self._now(), is_current, view))
 

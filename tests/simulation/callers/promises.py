@@ -9,6 +9,7 @@ The faults determine a list of `Expectation`s. They come from the plan and the d
 4. `current()` never returns a known state without a response to a query that began after the call.
 5. A task that iterates, or is the only one, sees each announced change exactly once and in order.
 6. No call returns UNKNOWN, and the function doesn't stop, without a fault that explains it.
+7. A call overruns its timeout by no more than the bound.
 
 In a slow event loop, the bounds grow by a number of turns. A slow loop explains no alarm.
 """
@@ -40,6 +41,12 @@ _TOKEN_AGE_LAG: Final = 1.5
 
 _OVERRUN: Final = 0.05
 """By how many seconds a call may overrun its timeout."""
+
+_HANDSHAKE_OVERRUN: Final = 0.2
+"""If corosync is hung or slow, a call may overrun its timeout by this many seconds plus `patience`."""
+
+_TIMER_SLACK: Final = 0.01
+"""Each timer is rounded up to a whole millisecond."""
 
 _QUERY_TIME: Final = 0.001
 """A call with no more than this timeout may be cancelled during every query, in seconds."""
@@ -152,6 +159,7 @@ def violations(plan: Plan, record: Record, announced: Sequence[Announced]) -> It
     for result in itertools.chain(*record.results):
         yield from _check_result(plan, result)
         yield from _check_alarm(plan, result)
+    yield from _check_overruns(plan, record.overruns)
     habits, results = plan.tasks[0], record.results[0]
     if habits.iterates:
         yield from _check_iteration(plan, habits, results)
@@ -196,6 +204,19 @@ def _check_stops(plan: Plan, work: list[Belief]) -> Iterator[str]:
         since = moment - _run_bounds(plan).hang - _QUERY_TURNS * plan.turn
         if not is_running and moment < plan.end - SLACK and not _has_fault(plan, since, moment):
             yield f"at {moment:.3f} the function stops, although there is no fault"
+
+
+def _check_overruns(plan: Plan, overruns: list[Period]) -> Iterator[str]:
+    """Promise 7. It doesn't apply to a program that is frozen."""
+    frozen = [_stopped(episode) for episode in plan.episodes if episode.fault is Fault.FREEZE]
+    for expired_at, ended_at in overruns:
+        if any(start <= ended_at and expired_at <= end for start, end in frozen):
+            continue
+        bound = _OVERRUN
+        if plan.pace or any(episode.start <= ended_at for episode in plan.episodes):
+            bound = plan.patience + _HANDSHAKE_OVERRUN
+        if ended_at - expired_at > bound + _TIMER_SLACK + CONNECT_TURNS * plan.turn:
+            yield f"at {ended_at:.3f} a call has overrun its timeout by {ended_at - expired_at:.3f} s"
 
 
 def _has_fault(plan: Plan, since: float, until: float) -> bool:
