@@ -11,6 +11,7 @@ import itertools
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
@@ -40,25 +41,25 @@ def resources() -> list[str]:
     return found
 
 
-class ObservedLock:
-    """A replacement for the lock that delays a fork. It sets `contended` when a thread has to wait."""
+class PatientClock:
+    """A clock on which no delay expires. It sets `is_waiting` when a thread has to wait."""
 
     def __init__(self) -> None:
-        self.contended = threading.Event()
-        self._lock = threading.RLock()
-        self.release = self._lock.release
+        self.is_waiting = threading.Event()
 
-    def acquire(self, timeout: float) -> None:
-        if not self._lock.acquire(blocking=False):
-            self.contended.set()
-            self._lock.acquire()
+    def monotonic(self) -> float:
+        return 0.0
+
+    def sleep(self, seconds: float) -> None:
+        self.is_waiting.set()
+        time.sleep(seconds)
 
 
 @pytest.fixture
 def sweep(monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[[Callable[[], None], int], int]]:
     """A function that forks at every nth point of a scenario, and returns the number of forks."""
-    lock = ObservedLock()
-    monkeypatch.setattr(forking, "_lock", lock)
+    clock = PatientClock()
+    monkeypatch.setattr(forking, "time", clock)
 
     def fork_during(scenario: Callable[[], None], step: int) -> int:
         before = set(resources())
@@ -69,7 +70,7 @@ def sweep(monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[[Callable[[], No
 
         def fork() -> None:
             """Return once the child has exited, or the fork is waiting for this thread."""
-            may_continue = lock.contended = threading.Event()
+            may_continue = clock.is_waiting = threading.Event()
             children.append(pool.submit(in_child, check))
             children[-1].add_done_callback(lambda _: may_continue.set())
             assert may_continue.wait(DEADLINE)
@@ -108,7 +109,10 @@ async def use_async_handle() -> None:
         assert isinstance(await vq.next_event(), NodelistNotification)
 
 
-STEPS = [pytest.param(37, marks=pytest.mark.slow), pytest.param(1, marks=pytest.mark.thorough)]
+STEPS = [
+    pytest.param(37, marks=pytest.mark.slow),
+    pytest.param(1, marks=[pytest.mark.thorough, pytest.mark.timeout(900)]),
+]
 
 
 @pytest.mark.parametrize("step", STEPS)
@@ -161,6 +165,13 @@ def test_stuck_thread_does_not_prevent_fork(monkeypatch):
     monkeypatch.setattr(forking, "_MAX_DELAY", 0.001)
     with ThreadPoolExecutor(1) as pool:
         forking.delays_fork(lambda: pool.submit(in_child, lambda: None).result(DEADLINE))()
+
+
+def test_connecting_threads_do_not_delay_each_other(monkeypatch):
+    monkeypatch.setattr(forking, "time", PatientClock())
+    both = threading.Barrier(2, timeout=DEADLINE)
+    with ThreadPoolExecutor(2) as pool:
+        assert set(pool.map(forking.delays_fork(lambda _: both.wait()), range(2))) == {0, 1}
 
 
 # --- ways of holding a handle ---

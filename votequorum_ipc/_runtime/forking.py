@@ -11,10 +11,10 @@ parent while the child lives. Two things make this harder than registering a hoo
 
 from __future__ import annotations
 
-import contextlib
 import functools
 import os
 import threading
+import time
 import weakref
 from collections.abc import Callable
 from typing import Final, ParamSpec, Protocol, TypeVar
@@ -23,15 +23,18 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 _MAX_DELAY: Final = 1.0
-"""How long to wait for `_lock`, in seconds. Its holder never blocks, but a signal handler or a finalizer can
-interrupt the holder and wait for us. Leaking a file descriptor is better than a deadlock."""
+"""How long a fork and a function that delays it wait for each other, in seconds. Neither blocks, but a signal
+handler or a finalizer can interrupt one and wait for the other. A leak is better than a deadlock."""
+
+_POLL_INTERVAL: Final = 0.001
 
 
 class _File(Protocol):
     def close(self) -> None: ...
 
 
-_lock = threading.RLock()
+_busy: Final[set[int]] = set()
+"""The threads that are delaying forks. A lock would also make them wait for each other."""
 _forking: Final[dict[int, int]] = {}
 """The parent's pid, for each thread that is in the middle of a fork."""
 _files: Final = weakref.WeakSet[_File]()
@@ -43,14 +46,14 @@ def delays_fork(function: Callable[P, T]) -> Callable[P, T]:
 
     @functools.wraps(function)
     def call(*args: P.args, **kwargs: P.kwargs) -> T:
+        thread = threading.get_ident()
+        if thread in _busy:
+            return function(*args, **kwargs)
         try:
-            _lock.acquire(timeout=_MAX_DELAY)
+            _become_busy(thread)
             return function(*args, **kwargs)
         finally:
-            try:  # noqa: SIM105 - a signal handler could raise inside contextlib.suppress()
-                _lock.release()
-            except RuntimeError:
-                pass  # the lock was never acquired
+            _busy.discard(thread)
 
     return call
 
@@ -71,20 +74,30 @@ def notice_fork() -> None:
         _start_child()
 
 
+def _become_busy(thread: int) -> None:
+    # Each side announces itself before it looks for the other, so they can't miss each other.
+    _busy.add(thread)
+    deadline = time.monotonic() + _MAX_DELAY
+    while set(_forking) - {thread} and time.monotonic() < deadline:
+        _busy.discard(thread)
+        time.sleep(_POLL_INTERVAL)
+        _busy.add(thread)
+
+
 def _before_fork() -> None:
-    _forking[threading.get_ident()] = os.getpid()
-    _lock.acquire(timeout=_MAX_DELAY)
+    thread = threading.get_ident()
+    _forking[thread] = os.getpid()
+    deadline = time.monotonic() + _MAX_DELAY
+    while _busy - {thread} and time.monotonic() < deadline:
+        time.sleep(_POLL_INTERVAL)
 
 
 def _resume_parent() -> None:
     _forking.pop(threading.get_ident(), None)
-    with contextlib.suppress(RuntimeError):  # the lock was never acquired
-        _lock.release()
 
 
 def _start_child() -> None:
-    global _lock
-    _lock = threading.RLock()
+    _busy.clear()
     _forking.clear()
     for handler in _handlers:
         handler()
