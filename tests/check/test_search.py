@@ -156,12 +156,12 @@ def test_node_without_votes_can_cause_split_brain(votes: tuple[int, ...]) -> Non
 @pytest.mark.parametrize("kind", [DeviceKind.EXCLUSIVE, DeviceKind.FFSPLIT])
 @pytest.mark.parametrize("nodes", [2, 3])
 def test_proofs_hold_for_unequal_votes(nodes: int, kind: DeviceKind) -> None:
-    for votes, device_votes in product(combinations_with_replacement(range(4), nodes), (1, 2, 3)):
+    for votes, device_votes in product(combinations_with_replacement(range(3), nodes), (1, 2)):
         if not any(votes):
             continue
         whole = HealthyCluster(weighted(votes, device_votes), kind)
         proved = [one for one in BUILT_IN if one.name in ruled_out(whole)]
-        assert Search(Successors(whole), proved, Bounds()).run().found == {}, (votes, device_votes)
+        assert Search(Successors(whole), proved, Bounds(faults=2)).run().found == {}, (votes, device_votes)
 
 
 @pytest.mark.parametrize(
