@@ -21,7 +21,7 @@ from prometheus_client import generate_latest
 
 from harness.waiting import DEADLINE
 from tests.exporter.scraping import Scrape, parsed, value
-from votequorum_ipc import Cmap, wire
+from votequorum_ipc import Cmap, watch_quorum, wire
 from votequorum_ipc.cli.app import app
 from votequorum_ipc.daemon.connection import ServerConnection
 from votequorum_ipc.daemon.service import Service, status
@@ -190,8 +190,10 @@ async def test_samples_are_the_same_or_absent(situation: str, fault: Fault) -> N
         assert value(incomplete, "configuration_warning", warning="unlisted_member") is None
 
 
-async def test_exporter_recovers_the_node_list() -> None:
-    async with cluster_in("node down") as cluster:
+@pytest.mark.parametrize("situation", ["node down", "tie breaker"])
+async def test_exporter_recovers_the_node_list(situation: str) -> None:
+    """With a tie breaker, the margin depends on cmap too."""
+    async with cluster_in(situation) as cluster:
         async with Observer(cluster.address(1), seconds=DEADLINE) as observer:
             complete = await observer.read()
         async with Observer(cluster.address(1), seconds=DEADLINE) as observer:
@@ -200,6 +202,23 @@ async def test_exporter_recovers_the_node_list() -> None:
             while (overview := await observer.read()).errors:
                 await observer.watcher.services.backoff.wait()
     assert (overview.status, overview.links) == (complete.status, complete.links)
+
+
+async def test_watcher_recovers_the_configuration() -> None:
+    """Until it has read cmap, a watcher judges the token's age by the default timeout."""
+    async with (
+        simulated_cluster(nodes=2, token=10_000) as cluster,
+        watch_quorum(cluster.address(1)) as watcher,
+    ):
+        with failing(cluster, FAULTS["node list"]):
+            view = await watcher.current()
+        assert (view.quorate, view.configured) == (True, ())
+        with trio.fail_after(DEADLINE):
+            async for view in watcher:
+                if view.configured:
+                    break
+        assert [member.name for member in view.members] == ["node1", "node2"]
+        assert watcher.failover.token == 10
 
 
 async def test_margin_is_critical_without_node_list() -> None:

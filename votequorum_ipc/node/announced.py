@@ -136,12 +136,21 @@ class Announced:
         """Update the state from notifications, in the given order."""
         if not events:
             return
-        self._cached_status = None
         for event in events:
             if isinstance(event, KeyChange):
                 self._nodelist.change(event.key, event.new)
             else:
                 self._apply_quorum_event(event)
+        self._finish_update()
+
+    def add_keys(self, keys: Mapping[str, Value]) -> None:
+        """Add the cmap values that were unavailable at first."""
+        for key, value in keys.items():
+            self._nodelist.change(key, value)
+        self._finish_update()
+
+    def _finish_update(self) -> None:
+        self._cached_status = None
         for node_id, name in self._nodelist.renamed():
             self._emit(NameChanged(node_id, name))
 

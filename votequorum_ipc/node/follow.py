@@ -28,7 +28,17 @@ from .._runtime.backend import current_time, sleep
 from .._runtime.backend_protocol import Event
 from .._runtime.silence import move_on_after_silence
 from ..cmap import Cmap
-from ..errors import BeingDecided, CsError, InvalidParam, Library, NotExist, NotSupported, QueueFull, TryAgain
+from ..errors import (
+    BadHandle,
+    BeingDecided,
+    CsError,
+    InvalidParam,
+    Library,
+    NotExist,
+    NotSupported,
+    QueueFull,
+    TryAgain,
+)
 from ..handle import Handle
 from ..ipc import Address, let_servers_end, sibling, wait_for_any
 from ..ipc.handshake import nothing_listens
@@ -46,11 +56,11 @@ from ..types import (
 )
 from ..votequorum import Votequorum
 from .announced import STATUS_KEYS, Announced
-from .explain import why_undecided
+from .explain import is_failure, why_undecided
 from .failover import TIMEOUT_KEYS, TIMEOUT_PREFIXES, FailoverTimes
 from .nodelist import PREFIX
 from .ring_check import RingCheck
-from .services import ATTEMPT_TIMEOUTS, Services
+from .services import ATTEMPT_TIMEOUTS, ReconnectBackoff, Services
 
 HandleT = TypeVar("HandleT", Quorum, Votequorum)
 
@@ -107,6 +117,8 @@ class Follower:
         self._quorum: Quorum | None = None
         self._votequorum: Votequorum | None = None
         self._cmap: Cmap | None = None
+        self._cmap_backoff = ReconnectBackoff()
+        self._is_closed = False
         self._is_deferring = False
         """Whether only votequorum responded to the last `poll`. If some nodes can't reach each other, they
         keep starting to synchronize, and no notification announces that."""
@@ -162,9 +174,7 @@ class Follower:
             votequorum = await Votequorum.initialize(address=address, server_uids=self.services.server_uids)
             self._votequorum = await self._track(votequorum)
 
-        keys: dict[str, Value] = {}
-        with contextlib.suppress(CsError):  # The quorum state does not depend on cmap.
-            keys = await self._connect_cmap()
+        keys = await self._try_cmap()
         self._announced = Announced(self._record, keys, quorum_type, by_quorum=self._quorum is not None)
 
     async def _initialize_quorum(self, address: Address) -> Quorum:
@@ -177,6 +187,25 @@ class Follower:
             return await Quorum.initialize(model=0, address=address, server_uids=server_uids)
         self._has_quorum_model_1 = True
         return quorum
+
+    async def _try_cmap(self) -> dict[str, Value]:
+        """Like `_connect_cmap`, but only record a failure. The quorum state does not depend on cmap."""
+        try:
+            keys = await self._connect_cmap()
+        except CsError as error:
+            self.services.node_list_error = error
+            return {}
+        self.services.node_list_error = None
+        return keys
+
+    async def _retry_cmap(self) -> None:
+        """If connecting to cmap has failed, retry with exponential backoff."""
+        error = self.services.node_list_error
+        if error is None or not is_failure(error) or self._cmap_backoff.remaining():
+            return
+        # Back off before the attempt, so that short timeouts can't cancel every query at this point.
+        self._cmap_backoff.failed(error)
+        self._announced.add_keys(await self._try_cmap())
 
     async def _connect_cmap(self) -> dict[str, Value]:
         """Connect to cmap, and start tracking the node list and the timeouts.
@@ -193,6 +222,8 @@ class Follower:
                 await cmap.track_add(prefix, ALL_TRACK_TYPES)
             keys = await cmap.items(PREFIX)
             keys |= await cmap.get_all([*STATUS_KEYS, *TIMEOUT_KEYS])
+            if self._is_closed:
+                raise BadHandle("the connection is closed")
             self._cmap = cmap
             self._connections.push_async_exit(stack.pop_all())
         return keys
@@ -223,6 +254,7 @@ class Follower:
 
     async def aclose(self) -> None:
         """Close all connections."""
+        self._is_closed = True
         try:
             await let_servers_end([handle.connection for handle in self._handles()])
         finally:
@@ -382,6 +414,7 @@ class Follower:
         """Return the status, or None if the decision can't be trusted. Raises `TryAgain` like `poll`."""
         if self._announced.undecided:
             return None
+        await self._retry_cmap()
         started_at = current_time()
         status = await self._query()
         self._is_deferring = False

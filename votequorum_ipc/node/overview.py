@@ -9,17 +9,15 @@ from __future__ import annotations
 import os
 from collections.abc import Awaitable, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Final, TypeVar
 
 from .._runtime.backend import current_time, move_on_after
-from ..cmap import Cmap
 from ..errors import BeingDecided, CsError, Timeout, TryAgain
 from ..ipc import sibling
-from ..types import ClusterStatus, ConfiguredNode, Link, QuorumView, Value
+from ..types import ClusterStatus, ConfiguredNode, Link, QuorumView
 from .follow import open_follower
 from .links import Statistics, read_links, read_statistics
-from .nodelist import PREFIX, listed_nodes
 from .services import Services
 from .watch import QuorumWatcher
 
@@ -27,8 +25,6 @@ T = TypeVar("T")
 
 SOURCES: Final = ("quorum", "cmap", "cfg", "stats")
 """The data sources that can fail independently. "quorum" includes votequorum."""
-
-_PROVIDER_KEY: Final = "quorum.provider"
 
 ANSWER_SECONDS: Final = 5.0
 """The default timeout for reading an `Overview`, in seconds."""
@@ -137,23 +133,20 @@ class Observer(AbstractAsyncContextManager["Observer"]):
         reading.durations["quorum"] = quorum_seconds
         if view.error is not None:
             reading.errors["quorum"] = view.error
-        status = view.reported
-        if status is not None:
-            status = await reading.with_node_list(status)
-            if status.configured:
-                self._configured = status.configured
-        elif view.error is not None:
-            reading.errors["cmap"] = view.error  # The node list is part of the quorum query.
+            if view.reported is None:
+                reading.errors["cmap"] = view.error  # The node list is part of the quorum query.
+        if view.configured:
+            self._configured = view.configured
         links, statistics = await reading.links_and_statistics(self._configured)
-        return Overview(status, links, statistics, reading.errors, reading.durations, view)
+        return Overview(view.reported, links, statistics, reading.errors, reading.durations, view)
 
 
 class _Reading:
-    """Reads the sources other than quorum, and records the error and the duration of each.
+    """Reads the links and the statistics after a quorum query, and collects all errors and durations.
 
     Args:
         services: The node's connections.
-        timeout: The time for all sources together, in seconds. Each source gets an equal share.
+        timeout: The time for both reads together, in seconds. Each gets half.
     """
 
     def __init__(self, services: Services, timeout: float) -> None:
@@ -161,20 +154,8 @@ class _Reading:
         self.durations: dict[str, float] = {}
         self._services = services
         self._source_timeout = timeout / 2
-
-    async def with_node_list(self, status: ClusterStatus) -> ClusterStatus:
-        """Return `status`, after reading the node list if the status has none.
-
-        The quorum query ignores a failure of cmap, so an empty list can mean either that corosync.conf has
-        none or that it could not be read.
-        """
-        if status.configured:
-            return status
-        self._source_timeout *= 2 / 3  # There are now three sources to read instead of two.
-        keys = await self._attempt("cmap", self._services.configuration.call(_read_node_list))
-        if keys is None:
-            return status
-        return _with_node_list(status, keys)
+        if services.node_list_error is not None:
+            self.errors["cmap"] = services.node_list_error
 
     async def links_and_statistics(
         self, nodes: Sequence[ConfiguredNode]
@@ -203,26 +184,6 @@ class _Reading:
         return None
 
 
-async def _read_node_list(cmap: Cmap) -> dict[str, Value]:
-    return await cmap.get_all([*await cmap.keys(PREFIX), _PROVIDER_KEY])
-
-
-def _with_node_list(status: ClusterStatus, keys: Mapping[str, Value]) -> ClusterStatus:
-    """Add the node list and the provider to a status that was read without cmap."""
-    nodes = listed_nodes(keys)
-    members = []
-    for member in status.members:
-        name, address = nodes.get(member.node_id, ("", ""))
-        members.append(replace(member, name=name, address=address))
-    provider = keys.get(_PROVIDER_KEY)
-    return replace(
-        status,
-        provider=provider if isinstance(provider, str) else None,
-        members=tuple(members),
-        configured=tuple(ConfiguredNode(node_id, *nodes[node_id]) for node_id in sorted(nodes)),
-    )
-
-
 async def read_once(
     address: str | os.PathLike[str] | None = None,
     *,
@@ -248,7 +209,6 @@ async def read_once(
         for _ in range(_MAX_ATTEMPTS):
             status = await follower.read(decided_within)
             reading = _Reading(follower.services, link_seconds)
-            status = await reading.with_node_list(status)
             links, statistics = await reading.links_and_statistics(status.configured)
             if not follower.drain():
                 break

@@ -105,6 +105,8 @@ class Services:
         self.address = address
         self.server_uids = server_uids
         self.backoff = ReconnectBackoff()
+        self.node_list_error: CsError | None = None
+        """Why the `Follower` that uses these services has no connection to cmap, and so no node list."""
         self.cfg = self._reconnecting("cfg", Cfg.initialize)
         self.configuration = self._reconnecting("cmap", Cmap.initialize)
         self.statistics = self._reconnecting("cmap", partial(Cmap.initialize, map="stats"))
