@@ -55,6 +55,15 @@ async def test_waiting_change_voids_saved_quorum(views, publish):
     assert not views.offers(Origin.SAVED_AND_VALID)
 
 
+async def test_only_one_view_expires(views, publish):
+    offers = []
+    for _ in range(2):
+        publish(views, UNKNOWN)
+        views.expire()
+        offers.append(views.offers(Origin.SAVED))
+    assert offers == [False, True]
+
+
 async def test_unseen_changes_accumulate_up_to_limit(views, publish):
     changes = [ExpectedVotesChanged(votes) for votes in range(5)]
     publish(views, QUORATE, *changes[:3])

@@ -112,6 +112,13 @@ def test_idle_time_is_not_part_of_a_hang(liveness, timeouts, resumed_at):
     assert liveness.on_response(100, suspended=0, knows_pauses=True) == resumed_at
 
 
+def test_separate_hangs_do_not_add_up(liveness):
+    for now in (1, 50):
+        liveness.on_progress(now)
+        liveness.on_timeout(liveness.on_query(now))
+    assert liveness.on_response(52, suspended=0, knows_pauses=True) is None
+
+
 def test_cached_status_expires_during_system_suspend(liveness):
     assert liveness.is_recent(2, suspended=0)
     assert not liveness.is_recent(3, suspended=0)

@@ -11,7 +11,7 @@ call that was cancelled. Whether the iterating task gets that view depends on it
 | `SAVED` | no | yes |
 | `SAVED_AND_VALID` | if no change is waiting | yes |
 
-In every case, the view must also tell the task something new.
+In every case, the view must also tell the task something new, and must not have expired (see `expire`).
 """
 
 from __future__ import annotations
@@ -81,6 +81,8 @@ class Handover:
         self._last_reader: Hashable = None
         """The last task that received a view from `current`."""
         self._is_interrupted = False
+        self._expired: QuorumView | None = None
+        """The view that has expired since the iterator's last view, if any."""
 
     # --- Producing views ---
 
@@ -126,9 +128,18 @@ class Handover:
             return False
         return bool(self._unseen.changes) or self._seen is None or self.latest.state is not self._seen.state
 
+    def expire(self) -> None:
+        """Withhold the latest view, because it is too old to raise an alarm without another query.
+
+        This works once between two views of the iterator. Otherwise, a task that always pauses for long
+        between its calls, and never waits for a query, would never learn of a fault.
+        """
+        if self._expired is None and self.has_update:
+            self._expired = self.latest
+
     def offers(self, origin: Origin) -> bool:
         """Return whether the iterator may have the latest view. This implements the table above."""
-        if self.latest is None or not self.has_update:
+        if self.latest is None or self.latest is self._expired or not self.has_update:
             return False
         if origin is Origin.FRESH:
             return True
@@ -143,6 +154,7 @@ class Handover:
         view = self.latest
         assert view is not None
         self._seen = view
+        self._expired = None
         self.cancellations = 0
         unseen = self._unseen
         if len(unseen.changes) != len(view.changes) or unseen.dropped != view.dropped:

@@ -65,6 +65,7 @@ class _Hang:
 
     since: float
     until: float
+    has_ended: bool = False
 
 
 class Liveness:
@@ -187,6 +188,8 @@ class Liveness:
         corosync is not hung, so the time between calls must not count against the timeout. If corosync was
         too slow for the grace period, the next attempt gets a longer one.
         """
+        if self._hang is not None:
+            self._hang.has_ended = True
         if self._queried_at is not None and now >= self._grace_until:
             self._queried_at = None
             self._grace_period = min(2 * self._grace_period, self.timeout)
@@ -280,7 +283,9 @@ class Liveness:
 
     def on_timeout(self, now: float) -> None:
         """Record that the query has timed out. The next one is due immediately."""
-        since = self._end_query(now) if self._hang is None else self._hang.since
+        since = self._end_query(now)
+        if self._hang is not None and not self._hang.has_ended:
+            since = self._hang.since
         self._hang = _Hang(since, now)
         self._become_idle(now)
 

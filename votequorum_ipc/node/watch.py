@@ -25,6 +25,7 @@ from .._runtime import backend
 from .._runtime.backend import checkpoint, current_time, shielded
 from .._runtime.backend_protocol import Event
 from .._runtime.silence import move_on_after_silence
+from .._util.kernel import boottime
 from ..addresses import locate
 from ..errors import BadHandle, BeingDecided, Busy, CsError, InvalidParam, NotExist
 from ..ipc.connecting import PLAIN_WITH
@@ -45,6 +46,10 @@ CHANGE_LIMIT: Final = 10_000
 
 PATIENCE: Final = DEFAULT_TIMEOUT  # former name
 
+_MAX_ALARM_AGE: Final = 8.0
+"""If an earlier call has left a view that is older than this many seconds, the fault is probably over. A
+failover takes about as long."""
+
 _NO_PROVIDER: Final = (
     "corosync is running without a quorum provider, so it always reports quorum; set "
     "'provider: corosync_votequorum' in the quorum section of corosync.conf, then restart corosync"
@@ -64,7 +69,7 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
     detects the same failures as `async for`, within these bounds:
 
     - A call overruns its timeout by at most 50 ms, or by `patience` plus 0.2 s if corosync is hung or slow.
-    - The loop learns of a fault up to three intervals between calls later.
+    - The loop learns of a fault up to three intervals between calls later, or four if they exceed 8 s.
     - A QUORATE view is at most 2.5 s old when it is returned, or `patience` if that is longer.
 
     If other tasks block the event loop, calls take longer, but corosync is not reported as hung.
@@ -186,6 +191,13 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
             if self._iterating:
                 raise Busy("another task is already iterating over this watcher; use current() instead")
             self._views.iterate(task)
+            latest = self._views.latest
+            if (
+                latest is not None
+                and boottime() - latest.asked_at > _MAX_ALARM_AGE
+                and not self._poller.is_hung()
+            ):
+                self._views.expire()
             # A fresh query is better than an earlier call's view, unless the caller never waits for one, or
             # the query would only time out again.
             if self._has_saved_view() and (self._views.cancellations > 1 or self._poller.is_hung()):

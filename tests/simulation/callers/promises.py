@@ -54,6 +54,9 @@ _QUERY_TIME: Final = 0.001
 _RECONNECT_DELAY: Final = 2.0
 """The maximum delay between two attempts to connect, in seconds."""
 
+_TOKEN_WAIT: Final = 2.0
+"""A watcher that doubts the ring just before totem's timeouts expire still waits for the next token."""
+
 _FAILOVER_MARGIN: Final = 2.0
 """`run` tolerates an unknown state for this many seconds longer than the token and consensus timeouts."""
 
@@ -225,7 +228,7 @@ def _has_fault(plan: Plan, since: float, until: float) -> bool:
         stopped_at, resumed_at = _stopped(episode)
         recovered_at = episode.end
         if resumed_at - stopped_at > plan.token:
-            recovered_at = max(recovered_at, resumed_at + plan.token + plan.consensus)
+            recovered_at = max(recovered_at, resumed_at + plan.token + plan.consensus + _TOKEN_WAIT)
         if episode.fault is not Fault.HICCUP and episode.start <= until and since <= recovered_at + SLACK:
             return True
     return False

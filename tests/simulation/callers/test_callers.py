@@ -45,7 +45,11 @@ def test_watcher_does_not_report_stale_quorum(name):
 HICCUP = (Episode(Fault.HICCUP, start=1, resume=1, end=1.01),)
 SHORT_HANG = (Episode(Fault.HANG, start=9.9, resume=9.9, end=11.9),)
 
+CRASH = (Episode(Fault.CRASH, start=2.5, resume=2.5, end=6),)
+IDLE_POLLING = Habits(timeout=0, interval=1, idle=((3.5, 30),), waits_for_first_view=True)
+
 FALSE_ALARMS = {
+    "saved-view-after-idle": Plan(0, "asyncio", CRASH, end=36, tasks=(IDLE_POLLING,)),
     "run-in-slow-loop": Plan(0, "asyncio", HICCUP, end=120, turn=0.7),
     "connect-in-slow-loop": Plan(0, "asyncio", HICCUP, end=12, tasks=(SAMPLING,), turn=0.1),
     "loop-in-slow-loop": Plan(0, "trio", HICCUP, end=120, tasks=(Habits(),), turn=0.7),
