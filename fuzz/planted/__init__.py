@@ -1,7 +1,11 @@
 """C programs with planted bugs, to check that the recipes in docs/howto/fuzz-your-own.md really find bugs.
 
 Each set of programs is a directory with client.c, server.c and bugs.toml. For each program, bugs.toml lists
-its libraries, its arguments and the names of its bugs. An argument enables one bug at a time.
+its libraries, its arguments and the names of its bugs. An argument enables one bug at a time, or none if it
+is "none".
+
+The strategies were tuned on the sets `first` and `tuning`. `held-out` has the same two programs as `tuning`,
+with ten other bugs. Don't tune a strategy on those, or they no longer predict how other bugs are found.
 """
 
 from __future__ import annotations
