@@ -49,7 +49,7 @@ tests:
       - {series: 'ha_cluster_scrape_success{job="c", instance="b", collector="corosync"}', values: '0x20'}
     alert_rule_test:
       - eval_time: 3m
-        alertname: QuorumMetricsIncomplete
+        alertname: QuorumExporterDown
         exp_alerts:
           - exp_labels: {severity: warning, job: c, instance: a, service: cmap}
             exp_annotations:

@@ -25,25 +25,19 @@ groups:
           summary: "not all nodes of {{ $labels.instance }}'s cluster can reach each other"
           description: "The membership keeps changing, and programs that use cpg are blocked. Run votequorum-ipc links on each node to find the broken path."
       - alert: QuorumExporterDown
-        expr: max by (job, instance) (max_over_time(ha_cluster_scrape_success{collector="corosync"}[1d])) unless on (job, instance) ha_cluster_scrape_success{collector="corosync"}
+        # Also fires, with a service label, if only a part of the exporter's data is missing.
+        expr: (max by (job, instance) (max_over_time(ha_cluster_scrape_success{collector="corosync"}[1d])) unless on (job, instance) ha_cluster_scrape_success{collector="corosync"}) or (ha_cluster_corosync_service_up == 0 and on (job, instance) ha_cluster_scrape_success{collector="corosync"} == 1)
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "the exporter on {{ $labels.instance }} is not responding"
-          description: "It is not running, it is unreachable, or its textfile is missing."
+          summary: "the exporter on {{ $labels.instance }} {{ if $labels.service }}cannot read from corosync's {{ $labels.service }} service{{ else }}is not responding{{ end }}"
+          description: "{{ if $labels.service }}Alerts about missing nodes, the margin or links may not fire. Run votequorum-ipc status on that node for the reason.{{ else }}It is not running, it is unreachable, or its textfile is missing.{{ end }}"
       - alert: QuorumMetricsOld
         expr: time() - ha_cluster_corosync_asked_timestamp_seconds > 300
         labels: {severity: warning}
         annotations:
           summary: "quorum metrics from {{ $labels.instance }} are stale"
           description: "The exporter that wrote the textfile was killed, or the clocks are out of sync."
-      - alert: QuorumMetricsIncomplete
-        expr: ha_cluster_corosync_service_up == 0 and on (job, instance) ha_cluster_scrape_success{collector="corosync"} == 1
-        for: 2m
-        labels: {severity: warning}
-        annotations:
-          summary: "the exporter on {{ $labels.instance }} cannot read from corosync's {{ $labels.service }} service"
-          description: "Alerts about missing nodes, the margin or links may not fire. Run votequorum-ipc status on that node for the reason."
       - alert: QuorumMarginZero
         # Excludes one-node clusters, and clusters where a standby quorum device can take over the vote.
         expr: (ha_cluster_corosync_margin_nodes == 0 and on (job, instance) count by (job, instance) (ha_cluster_corosync_node_member) > 1) unless on (job) (ha_cluster_corosync_device_alive == 1 and on (job, instance) ha_cluster_corosync_device_voting == 0 and on (job) ha_cluster_corosync_device_voting == 1)
