@@ -21,11 +21,12 @@ from prometheus_client import generate_latest
 
 from harness.waiting import DEADLINE
 from tests.exporter.scraping import Scrape, parsed, value
-from votequorum_ipc import Cmap, watch_quorum, wire
+from votequorum_ipc import Cfg, Cmap, watch_quorum, wire
 from votequorum_ipc.cli.app import app
+from votequorum_ipc.cli.health import HealthState, judged
 from votequorum_ipc.daemon.connection import ServerConnection
 from votequorum_ipc.daemon.service import Service, status
-from votequorum_ipc.errors import CsErrorCode
+from votequorum_ipc.errors import CsError, CsErrorCode, InvalidParam, NotSupported
 from votequorum_ipc.exporter.collector import CorosyncCollector
 from votequorum_ipc.ipc import sibling
 from votequorum_ipc.node.overview import Observer
@@ -232,7 +233,7 @@ async def test_margin_is_critical_without_node_list() -> None:
 
 @pytest.mark.parametrize(("down", "exit_status"), [((), 0), ((3,), 1)])
 async def test_health_of_cluster_without_node_list(down: tuple[int, ...], exit_status: int) -> None:
-    """With the udp transport, corosync.conf needs no node list. That is not a failed read."""
+    """corosync 2 needs no node list. That is not a failed read."""
     async with simulated_cluster(nodes=3) as cluster:
         cluster.kill(*down)
         async with Cmap.initialize(address=sibling(cluster.address(1), "cmap")) as cmap:
@@ -241,7 +242,20 @@ async def test_health_of_cluster_without_node_list(down: tuple[int, ...], exit_s
             cluster._publish(key, None)
         result = await run(cluster, "health")
     assert result.returncode == exit_status, result
-    assert "cannot read the node list" not in result.stdout
+    assert "cannot read" not in result.stdout
+
+
+@pytest.mark.parametrize("error", [NotSupported, InvalidParam])
+async def test_unsupported_links_are_no_failure(error: type[CsError]) -> None:
+    """Asked for the links, corosync 2.4.6 causes `NotSupported`, and 3.0.4 `InvalidParam`."""
+    too_old = mock.patch.object(Cfg, "node_status_get_all", side_effect=error("requires corosync 3.1.1"))
+    async with cluster_in("node down") as cluster, Observer(cluster.address(1), seconds=DEADLINE) as observer:
+        with too_old:
+            overview = await observer.read()
+    metrics = parsed(generate_latest(CorosyncCollector(lambda: overview)).decode())
+    assert value(metrics, "service_up", service="cfg") == 1
+    assert value(metrics, "ring_errors") is None
+    assert judged(overview, {"missing": "0"}, {"links_down": "0"}).state is HealthState.WARNING
 
 
 async def test_health_is_unknown_if_lost_token_is_hidden() -> None:

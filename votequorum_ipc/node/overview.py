@@ -13,9 +13,10 @@ from dataclasses import dataclass, field
 from typing import Final, TypeVar
 
 from .._runtime.backend import current_time, move_on_after
-from ..errors import BeingDecided, CsError, Timeout, TryAgain
+from ..errors import BeingDecided, CsError, NotSupported, Timeout, TryAgain
 from ..ipc import sibling
 from ..types import ClusterStatus, ConfiguredNode, Link, QuorumView
+from .explain import is_failure
 from .follow import open_follower
 from .links import Statistics, read_links, read_statistics
 from .services import Services
@@ -67,9 +68,16 @@ class Overview:
     def unanswered(self) -> list[str]:
         """The names of the data sources (see `SOURCES`) that did not respond.
 
-        If corosync reported that a quorum decision is pending, it did respond, so "quorum" is not listed.
+        A source did respond if it reported that a quorum decision is pending, or that corosync is too old
+        to provide the data.
         """
-        return [source for source, error in self.errors.items() if not isinstance(error, BeingDecided)]
+        if self.reported is None:
+            return list(self.errors)
+        return [
+            source
+            for source, error in self.errors.items()
+            if is_failure(error) and not isinstance(error, BeingDecided)
+        ]
 
     @property
     def status(self) -> ClusterStatus | None:
@@ -161,7 +169,11 @@ class _Reading:
         self, nodes: Sequence[ConfiguredNode]
     ) -> tuple[tuple[Link, ...] | None, Statistics | None]:
         """Return the links to `nodes` and the daemon's statistics. Either is None if it can't be read."""
-        links = await self._attempt("cfg", read_links(self._services, nodes))
+        links = None
+        if nodes or "cmap" in self.errors:
+            links = await self._attempt("cfg", read_links(self._services, nodes))
+        else:
+            self.errors["cfg"] = NotSupported("link status requires a node list in corosync.conf")
         query = self._services.statistics.call(lambda cmap: read_statistics(cmap, links or ()))
         result = await self._attempt("stats", query)
         if result is None:

@@ -73,7 +73,7 @@ def _lacks_votes(status: ClusterStatus) -> bool:
 
 
 def _missing(status: ClusterStatus, off_ids: Collection[int], list_was_read: bool) -> Figure:
-    # With the udp transport, corosync.conf needs no node list. Only the votes then reveal a missing node.
+    # corosync 2 needs no node list. Only the votes then reveal a missing node.
     if not list_was_read or (not status.configured and _lacks_votes(status)):
         return Figure("missing", None, "")
     missing = [node.node_id for node in status.missing if node.node_id not in off_ids]

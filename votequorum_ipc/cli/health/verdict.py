@@ -122,9 +122,10 @@ def judged(
         worst = HealthState.UNKNOWN
     # A warning must not hide an unread value that might be critical.
     may_be_critical = any(value is None and critical.get(name) for name, value in values.items())
-    if worst is HealthState.WARNING and overview.errors and may_be_critical:
+    failed_reads = unread(overview.errors)
+    if worst is HealthState.WARNING and failed_reads and may_be_critical:
         worst = HealthState.UNKNOWN
-    sentences += unread(overview.errors)
+    sentences += failed_reads
     return Health(worst, sentences, values, warning, critical)
 
 
