@@ -36,6 +36,9 @@ SLACK: Final = 0.25
 _POLL_INTERVAL: Final = 1.0
 """The maximum time between two queries of a loop over a watcher, in seconds."""
 
+_MAX_AGE_IN_POLLS: Final = 2.5
+"""The maximum age of a QUORATE view, in polling intervals."""
+
 _TOKEN_AGE_LAG: Final = 1.5
 """How many seconds corosync may take to report that the token is overdue."""
 
@@ -261,11 +264,15 @@ def _lag(plan: Plan, habits: Habits) -> float:
 
 
 def _can_starve(plan: Plan) -> bool:
-    """Whether the loop relies on saved views, which another task's cancelled queries keep invalidating."""
+    """Whether the loop relies on saved views, and each QUORATE one is outdated before the next call."""
     iterator, *others = plan.tasks
-    if plan.backend == "blocking" or iterator.timeout > _QUERY_TIME:
+    query_time = _QUERY_TIME + _QUERY_TURNS * plan.turn
+    if plan.backend == "blocking" or iterator.timeout > query_time:
         return False
-    return any(other.timeout <= _QUERY_TIME for other in others)
+    max_age = _MAX_AGE_IN_POLLS * min(_POLL_INTERVAL, (plan.token + plan.consensus) / 4)
+    if iterator.interval + _RETURN_TURNS * plan.turn > max_age:
+        return True
+    return any(other.timeout <= query_time for other in others)
 
 
 def _check_work(plan: Plan, work: list[Belief]) -> Iterator[str]:
