@@ -11,6 +11,7 @@ import asyncio
 import pytest
 
 from tests.ipc.programs import run
+from votequorum_ipc import watch_quorum
 from votequorum_ipc._runtime.backend import current
 
 PROGRAM = """
@@ -99,6 +100,29 @@ def test_no_traceback_after_interrupt(shm_daemon, start, main):
     assert (done.returncode, done.stdout) == (0, "interrupted\n"), done.stderr
     assert "Traceback" not in done.stderr
     assert "Exception ignored" not in done.stderr
+
+
+@pytest.mark.parametrize("turns", range(1, 60, 2))
+def test_watcher_is_destroyed_at_any_step(shm_daemon, turns):
+    """The loop is closed while the watcher connects or queries."""
+
+    async def query():
+        async with watch_quorum() as watcher:
+            while True:
+                await watcher.current()
+
+    async def start():
+        task = asyncio.create_task(query())
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        return task
+
+    loop = asyncio.new_event_loop()
+    loop.set_exception_handler(lambda *_: None)  # asyncio reports the pending task
+    task = loop.run_until_complete(start())
+    loop.close()
+    task.get_coro().close()
+    assert task.get_coro().cr_frame is None
 
 
 def test_task_is_destroyed_while_holding_lock():

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import sys
 import threading
+import time
 from collections.abc import Callable, Coroutine
 from typing import Any, Final
 
@@ -141,6 +142,8 @@ def _in_trio_task(lowlevel: Any) -> object:
 
 def current_time() -> float:
     """Return the time in seconds on the backend's clock: trio's, asyncio's or `time.monotonic`."""
+    if isinstance(sys.exception(), GeneratorExit) and not can_wait():
+        return time.monotonic()  # we are in the cleanup code of an abandoned asyncio task
     return current().current_time()
 
 

@@ -20,7 +20,7 @@ import threading
 from collections.abc import Awaitable, Callable
 from typing import Final, Self
 
-from .backend import BLOCKING_RUNS, current
+from .backend import BLOCKING_RUNS, current, current_time
 from .backend_protocol import INFINITY
 
 # The length of a step, in seconds. It doubles for as long as the daemon is silent.
@@ -122,7 +122,7 @@ async def wait_for_daemon(
             if timeout.cancelled_caught:
                 owed = missing()
         finally:
-            elapsed = backend.current_time() - started_at
+            elapsed = current_time() - started_at
             was_silent = bool(owed) and owed is owed_before
             for scope in scopes:
                 scope.waited += elapsed if was_silent else min(elapsed, step)
