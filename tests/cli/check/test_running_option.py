@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -51,6 +52,58 @@ def test_options_are_read_from_daemon(
     found, report = checked(start_daemon(config))
     assert any(line.startswith(rule) for line in report["rules"])
     assert (found, report["running"]["quorate"]) == (code, False)
+
+
+def reload(daemon: Daemon, quorum: dict[str, Any]) -> None:
+    config = replace(daemon.config, quorum=quorum)
+    (daemon.directory / "corosync.conf").write_text(config.render(daemon.directory / "state"))
+    daemon.run(["corosync-cfgtool", "-R"], check=True)
+
+
+HIGHEST = {"auto_tie_breaker": 1, "auto_tie_breaker_node": "highest"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("option", "before", "after"),
+    [
+        ("last_man_standing", {"last_man_standing": 1}, {}),
+        ("auto_tie_breaker_node", HIGHEST, {"auto_tie_breaker": 1}),
+        *(
+            pytest.param(*case, marks=pytest.mark.thorough)
+            for case in [
+                ("last_man_standing", {}, {"last_man_standing": 1}),
+                ("allow_downscale", {"allow_downscale": 1}, {}),
+                ("allow_downscale", {}, {"allow_downscale": 1}),
+                ("auto_tie_breaker", HIGHEST, {}),
+                ("auto_tie_breaker", {}, HIGHEST),
+                ("auto_tie_breaker", {"two_node": 1}, {"two_node": 1, **HIGHEST}),
+                ("wait_for_all", {"two_node": 1, "wait_for_all": 0}, {"two_node": 1}),
+                ("wait_for_all", {"wait_for_all": 1}, {}),
+                ("wait_for_all", {}, {"wait_for_all": 1}),
+            ]
+        ),
+    ],
+)
+def test_startup_option_outlasts_reload(
+    start_daemon: StartDaemon, option: str, before: dict[str, Any], after: dict[str, Any]
+) -> None:
+    """A reload changes these keys in cmap, but votequorum keeps the values that it started with."""
+    daemon = start_daemon(Config(nodes=TWO, quorum=before))
+    code, expected = checked(daemon)
+    assert not any("reload" in warning for warning in expected["warnings"])
+    reload(daemon, after)
+    found, report = checked(daemon)
+    assert (found, outcomes(report), report["rules"]) == (code, outcomes(expected), expected["rules"])
+    assert any(warning.startswith(f"a reload changed {option}") for warning in report["warnings"])
+
+
+def test_reloaded_tie_breaker_list_is_in_doubt(start_daemon: StartDaemon) -> None:
+    """corosync doesn't publish the list that is in effect."""
+    daemon = start_daemon(Config(nodes=TWO, quorum={"auto_tie_breaker": 1, "auto_tie_breaker_node": "2 1"}))
+    reload(daemon, {"auto_tie_breaker": 1, "auto_tie_breaker_node": "1 2"})
+    _, report = checked(daemon)
+    assert any("auto_tie_breaker_node" in warning for warning in report["warnings"])
 
 
 def test_changed_node_votes_are_reported() -> None:

@@ -2,27 +2,34 @@
 
 If an operator changes the votes or expected votes at run time, corosync does not update cmap. We check the
 configured values, and warn if the current values differ from them.
+
+The opposite holds for options that votequorum reads only at startup: a reload changes them in cmap, but has
+no effect. We check the values that are in effect, and warn about those too.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Final
 
 from ..._util.printing import pluralize
-from ...cluster import ClusterConfig, effective_rules
+from ...cluster import ClusterConfig, ConfigurationError, effective_rules
 from ...cluster.corosync_conf import CorosyncConf, running_conf
+from ...cluster.options import KEYS_AT_START, TIE_BREAKER_NODE
 from ...cmap import Cmap
 from ...errors import CsError, error_from_code
 from ...ipc import sibling
 from ...node.explain import unread
 from ...node.json_values import known_quorate
 from ...node.overview import read_once
-from ...types import ClusterStatus, Value
+from ...types import FEATURES, ClusterStatus, InfoFlags, TieBreaker, Value
 
 _KEY_PREFIXES: Final = ("totem.", "quorum.", "nodelist.node.")
+_TIE_BREAKER_MODE: Final = "runtime.votequorum.atb_type"
+_RELOADED: Final = "config.totemconfig_reload_in_progress"
+"""This key is created by the first reload of corosync.conf."""
 
 
 async def query_running_cluster(address: str | None) -> tuple[CorosyncConf, ClusterStatus]:
@@ -31,23 +38,73 @@ async def query_running_cluster(address: str | None) -> tuple[CorosyncConf, Clus
     Raises:
         CsError: If corosync cannot be queried.
     """
-    conf = running_conf(await _read_configuration(address))
+    keys = await _read_configuration(address)
     overview = await read_once(address, decided_within=math.inf)
-    assert overview.reported is not None
+    status = overview.reported
+    assert status is not None
+    conf = running_conf(keys)
+    if status.info is not None and _RELOADED in keys:
+        conf = _with_startup_options(conf, keys, status.info.flags)
     # The report doesn't show links. It needs the statistics to notice a lost token.
     errors = {source: error for source, error in overview.errors.items() if source != "cfg"}
-    return replace(conf, warnings=(*conf.warnings, *unread(errors))), overview.reported
+    return replace(conf, warnings=(*conf.warnings, *unread(errors))), status
 
 
 async def _read_configuration(address: str | None) -> dict[str, Value]:
     try:
         async with Cmap.initialize(address=sibling(address, "cmap")) as cmap:
-            names: list[str] = []
+            names = [_TIE_BREAKER_MODE, _RELOADED]
             for prefix in _KEY_PREFIXES:
                 names.extend(await cmap.keys(prefix))
             return await cmap.get_all(names)
     except CsError as error:
         raise error_from_code(error.code, f"cannot read the configuration: {error}") from error
+
+
+def _with_startup_options(conf: CorosyncConf, keys: Mapping[str, Value], flags: InfoFlags) -> CorosyncConf:
+    """Undo a reload's changes to the options that votequorum reads only at startup, and add warnings.
+
+    Args:
+        conf: The configuration according to `keys`.
+        keys: The values in cmap.
+        flags: The flags from getinfo, which show the options that are in effect.
+    """
+    try:
+        rules = effective_rules(conf.cluster)
+    except ConfigurationError:
+        return conf  # The caller reports this error.
+
+    in_effect = dict(keys)
+    changed = []
+    for feature in FEATURES:
+        key = f"quorum.{feature.key}"
+        if key in KEYS_AT_START:
+            is_enabled = feature.flag in flags
+            if is_enabled != bool(rules.value(feature.key)):
+                changed.append(feature.key)
+                in_effect[key] = int(is_enabled)
+            elif not is_enabled and key in keys:
+                in_effect[key] = 0  # Undoing another change must not enable an option that it had disabled.
+
+    mode = keys.get(_TIE_BREAKER_MODE)
+    if mode in (TieBreaker.LOWEST, TieBreaker.HIGHEST):
+        in_effect[TIE_BREAKER_NODE] = "lowest" if mode == TieBreaker.LOWEST else "highest"
+        if rules.auto_tie_breaker and mode != rules.tie_breaker:
+            changed.append("auto_tie_breaker_node")
+
+    warnings = []
+    if changed:
+        conf = running_conf(in_effect)
+        warnings.append(
+            f"a reload changed {', '.join(changed)}, which has no effect until corosync restarts; "
+            "the check uses the settings that are still in effect"
+        )
+    if mode == TieBreaker.LIST:
+        warnings.append(
+            "corosync.conf was reloaded, and corosync doesn't show the auto_tie_breaker_node list that it "
+            "started with; the check assumes that the reload didn't change that option"
+        )
+    return replace(conf, warnings=(*conf.warnings, *warnings))
 
 
 def runtime_changes(config: ClusterConfig, status: ClusterStatus) -> Iterator[str]:
