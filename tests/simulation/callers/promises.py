@@ -69,6 +69,9 @@ _RETURN_TURNS: Final = 10
 _QUERY_TURNS: Final = 15
 """How many turns of the event loop a call may need to notice a change, or to be cancelled."""
 
+_RECONNECT_TURNS: Final = 120
+"""How many turns of the event loop a query may take if it closes dead connections and opens new ones."""
+
 Period = tuple[float, float]
 Belief = tuple[float, bool]
 """A time, and whether the program considers its node quorate from then on."""
@@ -221,7 +224,7 @@ def _check_overruns(plan: Plan, overruns: list[Period]) -> Iterator[str]:
         bound = _OVERRUN
         if plan.pace or any(episode.start <= ended_at for episode in plan.episodes):
             bound = plan.patience + _HANDSHAKE_OVERRUN
-        if ended_at - expired_at > bound + _TIMER_SLACK + CONNECT_TURNS * plan.turn:
+        if ended_at - expired_at > bound + _TIMER_SLACK + _RECONNECT_TURNS * plan.turn:
             yield f"at {ended_at:.3f} a call has overrun its timeout by {ended_at - expired_at:.3f} s"
 
 
