@@ -47,6 +47,7 @@ class Lms:
             ip(node.host, f"address add {SUBNET}.{nodeid}/24 dev eth1", "link set eth1 up")
         server.run(["mkdir", "/run/corosync-qnetd"], check=True)
         self.log = server.directory / "qnetd.log"
+        self.log.touch()  # we may read the log before the new process has opened it
         self.qnetd = server.start(["corosync-qnetd", "-f", "-d", "-s", "off"], self.log)
         eventually(lambda: "QNetd ready" in self.log.read_text(), otherwise=self.log.read_text)
 
