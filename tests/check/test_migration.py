@@ -265,3 +265,15 @@ def test_warns_if_new_file_might_not_start(new, warning, status, tmp_path):
 def test_unchanged_requirement_causes_no_warning(tmp_path):
     old = with_totem(THREE, "secauth: on")
     assert "warning" not in run_from(tmp_path, old, with_totem(old, "token: 5000")).stdout
+
+
+def test_moved_mistake_causes_no_warning(tmp_path):
+    old = with_totem(THREE, "tokken: 5000", *interface(0, "ringnumber: 0"))
+    assert parse_corosync_conf(old).warnings
+    assert "warning" not in run_from(tmp_path, old, f"# a comment\n{old}").stdout
+
+
+@pytest.mark.parametrize(("before", "after", "hosts"), [(4, 3, []), (3, 5, ["host4, host5"])])
+def test_warns_only_about_new_host_names(before, after, hosts, tmp_path):
+    old, new = (conf(count).replace("10.0.0.", "host") for count in (before, after))
+    assert re.findall(r"warning: .*: (.*)", run_from(tmp_path, old, new).stdout) == hosts

@@ -18,7 +18,8 @@ applied.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Hashable, Iterable, Sequence
+import re
+from collections.abc import Collection, Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -86,14 +87,35 @@ def restart_warnings(old: CorosyncConf, new: CorosyncConf) -> list[str]:
     A reload checks less than a start does, so such a problem can stay hidden until the next reboot. We leave
     out anything that also applies to `old`, which the cluster is running with.
     """
-    warnings = [warning for warning in new.warnings if warning not in old.warnings]
+    old_warnings = set(map(_without_line_numbers, old.warnings))
+    warnings = [warning for warning in new.warnings if _without_line_numbers(warning) not in old_warnings]
     error = startup_error(new.cluster)
     if error and error != startup_error(old.cluster):
         warnings.append(f"corosync-qdevice would fail to start with the new file: {error}")
-    for requirement in new.not_looked_at:
-        if requirement not in old.not_looked_at:
-            warnings.append(f"corosync might not start again with the new file; first check {requirement}")
+    for requirement in _new_requirements(old, new):
+        warnings.append(f"corosync might not start again with the new file; first check {requirement}")
     return warnings
+
+
+def _without_line_numbers(warning: str) -> str:
+    return re.sub(r"\bline \d+", "line", warning)
+
+
+def _new_requirements(old: CorosyncConf, new: CorosyncConf) -> Iterator[str]:
+    """Yield the startup requirements that `new` adds.
+
+    If a requirement ends with a list, as in "these hosts: a, b", we leave out the items that `old` has too.
+    """
+    old_items = {}
+    for requirement in old.not_looked_at:
+        subject, _, items = requirement.partition(": ")
+        old_items[subject] = items.split(", ")
+    for requirement in new.not_looked_at:
+        subject, _, items = requirement.partition(": ")
+        if subject not in old_items:
+            yield requirement
+        elif added := [item for item in items.split(", ") if item not in old_items[subject]]:
+            yield f"{subject}: {', '.join(added)}"
 
 
 def plan_migration(old: CorosyncConf, new: CorosyncConf) -> Plan:
