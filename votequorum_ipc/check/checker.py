@@ -286,6 +286,8 @@ def _cold_start_verdict(
         if len(minimal_sets) > _MAX_COLD_START_SETS:
             listed.append("certain other sets of nodes")
         text = f"it is enough to start {', or '.join(listed)}"
+        if not all(cluster.state_after_start(ids, device_vote=False).quorate for ids in minimal_sets):
+            text += ", provided that the quorum device votes"
     elif analysis.is_limited:
         outcome = Reachability.UNSETTLED
         text = "no set of one or two nodes can become quorate, and there are too many larger sets to check"

@@ -13,9 +13,8 @@ class FailureText:
 
     def __init__(self, report: Report) -> None:
         absent = report.failures[0].story[0].down
-        cluster = HealthyCluster(report.config, report.device, absent)
-        self._nodeids = cluster.nodeids
-        self._classes = cluster.node_classes()
+        self._cluster = HealthyCluster(report.config, report.device, absent)
+        self._classes = self._cluster.node_classes()
 
     def event(self, failure: Failure) -> str:
         """Return a clause such as "any 2 nodes crash"."""
@@ -34,11 +33,13 @@ class FailureText:
 
     def result(self, failure: Failure) -> str:
         """Return a clause such as "the other nodes keep quorum"."""
-        others = tuple(nodeid for nodeid in self._nodeids if nodeid not in failure.nodeids)
+        others = tuple(nodeid for nodeid in self._cluster.nodeids if nodeid not in failure.nodeids)
         if failure.is_fatal:
             return "quorum is lost"
         if self.is_split_brain(failure):
             return "both sides keep quorum (split brain)"
+        if failure.cut_off and self._device_picks_survivor(failure.nodeids, others):
+            return "the side with the device's vote keeps quorum"
         if failure.goes_on == failure.nodeids:
             return "only that node keeps quorum"
         if failure.goes_on != others:
@@ -48,6 +49,13 @@ class FailureText:
         if len(others) == 1:
             return "the other node keeps quorum"
         return "the other nodes keep quorum"
+
+    def _device_picks_survivor(self, *sides: tuple[int, ...]) -> bool:
+        """Return whether the vote would make either side quorate, and the device's choice is unknown."""
+        device = self._cluster.device
+        if device is None or device.is_qnetd:
+            return False
+        return all(self._cluster.split((side,)).quorate for side in sides)
 
     @staticmethod
     def is_split_brain(failure: Failure) -> bool:

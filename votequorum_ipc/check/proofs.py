@@ -69,16 +69,18 @@ def _rule_out_split_brain(cluster: HealthyCluster, total: int) -> str | None:
     without_device = _minimum_votes(cluster, total, device_vote=False)
     if 2 * without_device <= total:
         return None
+    # The report also shows the expected votes, which include the device's.
+    of_total = f"of {total} votes" if cluster.device is None else f"of the {total} node votes"
     if cluster.device is None or cluster.device.kind is DeviceKind.NONE:
         if without_device > total:
             return "no partition has enough votes to be quorate"
-        return f"a partition needs {without_device} of {total} votes, so at most one can be quorate"
+        return f"a partition needs {without_device} {of_total}, so at most one can be quorate"
 
     with_device = _minimum_votes(cluster, total, device_vote=True)
     if with_device > total:
         return "no partition has enough votes to be quorate, even with the device's vote"
     if 2 * with_device > total:
-        return f"a partition needs {with_device} of {total} votes even with the device's vote"
+        return f"a partition needs {with_device} {of_total} even with the device's vote"
     has_equal_votes = len({node.votes for node in cluster.config.nodes}) == 1
     if cluster.device.kind is DeviceKind.FFSPLIT and has_equal_votes:
         # ffsplit never votes for less than half of the nodes.
@@ -88,7 +90,7 @@ def _rule_out_split_brain(cluster: HealthyCluster, total: int) -> str | None:
     if without_device > total:
         return "a partition needs the device's vote, and the device only votes for one partition at a time"
     return (
-        f"a partition needs {without_device} of {total} votes, or {with_device} with the device's vote, "
+        f"a partition needs {without_device} {of_total}, or {with_device} with the device's vote, "
         "and the device only votes for one partition at a time"
     )
 
@@ -103,14 +105,16 @@ def _rule_out_stuck(cluster: HealthyCluster) -> str | None:
 
 
 def _rule_out_flapping(cluster: HealthyCluster, total: int) -> str | None:
-    majority = (total + (cluster.rules.device_votes or 0)) // 2 + 1
+    all_votes = total + (cluster.rules.device_votes or 0)
+    majority = all_votes // 2 + 1
     quorum = cluster.state_after_start(cluster.nodeids, device_vote=False).quorum
     if quorum > majority or not cluster.is_quorate_with(majority, device_vote=False):
         return None
     if not cluster.rules.wait_for_all:
-        return (
-            f"a majority has at least {pluralize(majority, 'vote')}, and the quorum is never higher than that"
-        )
+        votes = pluralize(majority, "vote")
+        if all_votes > total:
+            votes = f"{majority} of the {all_votes} votes (including the device's)"
+        return f"a majority is at least {votes}, and the quorum is never higher than that"
     if majority > total - min(node.votes for node in cluster.config.nodes):
         return "the only majority is the full cluster"
     return None
