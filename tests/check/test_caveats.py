@@ -8,6 +8,7 @@ import pytest
 
 from votequorum_ipc.check import Bounds, DeviceKind, Reachability, Report, check
 from votequorum_ipc.check.qdevice_keys import device_kind
+from votequorum_ipc.check.search import Search
 from votequorum_ipc.cluster import Cluster, ClusterConfig, DeviceConfig, TieBreaker
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 
@@ -44,6 +45,22 @@ def test_cautious_counterexample_is_only_possible(text: str, name: str, reason: 
     (verdict,) = report.verdicts_on(name)
     assert (verdict.answer, verdict.outcome, report.exit_code) == ("possible", Reachability.HAPPENS, 2)
     assert reason in verdict.caveat
+
+
+def test_second_search_stays_within_bounds(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A counterexample with a caveat causes a second search, which gets only the time that is left."""
+    searches = []
+    run = Search.run
+
+    def recording_run(search: Search) -> Search:
+        searches.append(search)
+        return run(search)
+
+    monkeypatch.setattr(Search, "run", recording_run)
+    check(ClusterConfig.of(2, wait_for_all=True, device=DeviceConfig()), bounds=Bounds(states=100, seconds=4))
+    first, second = searches
+    assert second.bounds.states == 100
+    assert second.bounds.seconds <= max(0, first.bounds.seconds - first.seconds)
 
 
 @pytest.mark.parametrize(

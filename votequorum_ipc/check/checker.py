@@ -101,9 +101,10 @@ def check(
     # The proofs and the known scenarios don't account for commands that an operator might run. If such
     # commands are allowed, we have to rely on the search alone.
     decided = {} if operator else _decide_without_search(cluster, bounds)
+    deadline = None
     if bounds.seconds is not None:
-        elapsed = time.monotonic() - started
-        bounds = replace(bounds, seconds=max(0.0, bounds.seconds - elapsed))
+        deadline = started + bounds.seconds
+        bounds = replace(bounds, seconds=_seconds_until(deadline))
     undecided = [prop for prop in all_properties if prop.name not in decided]
     search = Search(Successors(cluster, operator=operator), undecided, bounds, progress).run()
 
@@ -111,7 +112,7 @@ def check(
     for prop in all_properties:
         verdict = decided.get(prop.name) or _search_verdict(prop, search)
         if verdict.caveat:
-            verdict = _verdict_without_caveat(prop, search, operator) or verdict
+            verdict = _verdict_without_caveat(prop, search, operator, deadline) or verdict
         verdicts.append(verdict)
     if single_failure := _single_failure_verdict(cluster, [*fatal_sets, *isolations]):
         verdicts.append(single_failure)
@@ -147,6 +148,10 @@ def validated_rules(config: ClusterConfig) -> Rules:
     if not config.provider:
         raise ConfigurationError("votequorum is not enabled", remedy=f"set quorum.provider: {PROVIDER}")
     return effective_rules(config)
+
+
+def _seconds_until(deadline: float) -> float:
+    return max(0.0, deadline - time.monotonic())
 
 
 def _effort(search: Search) -> Effort:
@@ -232,13 +237,17 @@ def _search_verdict(prop: Property, search: Search) -> Verdict:
     return _verdict(prop, outcome, text, omitted=omitted)
 
 
-def _verdict_without_caveat(prop: Property, first: Search, operator: bool) -> Verdict | None:
+def _verdict_without_caveat(
+    prop: Property, first: Search, operator: bool, deadline: float | None
+) -> Verdict | None:
     """Search again without the model's cautious choices. Return None if that doesn't remove the caveat."""
     if first.stopped is Stopped.INTERRUPTED:
         return None
-    bounds = replace(first.bounds, states=_SECOND_SEARCH_STATES)
-    if bounds.seconds is not None:
-        bounds = replace(bounds, seconds=min(bounds.seconds, _SECOND_SEARCH_SECONDS))
+    bounds = first.bounds
+    if bounds.states is None or bounds.states > _SECOND_SEARCH_STATES:
+        bounds = replace(bounds, states=_SECOND_SEARCH_STATES)
+    if deadline is not None:
+        bounds = replace(bounds, seconds=min(_seconds_until(deadline), _SECOND_SEARCH_SECONDS))
     successors = Successors(first.successors.cluster, operator=operator, cautious=False)
     verdict = _search_verdict(prop, Search(successors, [prop], bounds).run())
     if verdict.outcome is Reachability.HAPPENS and not verdict.caveat:
