@@ -30,7 +30,9 @@ def caveat(cluster: HealthyCluster, story: Story) -> str:
     if kind is DeviceKind.LMS and votes_for_refused_nodes(story):
         return "corosync-qnetd would have to vote for nodes that it has refused since they connected"
     if cluster.device is not None and _decides_prematurely(cluster.device, story):
-        return "corosync-qnetd would have to decide in the moment between the reports of two nodes"
+        return (
+            "corosync-qnetd would have to decide between the reports of two nodes, as it does if one is slow"
+        )
     if not occurs_in_usual_order(cluster.config, story):
         return "the nodes would have to exchange messages in an order that corosync doesn't normally use"
     return ""
