@@ -408,3 +408,26 @@ async def test_lock_follows_setexpected(virtual_time) -> None:
         await permit.release(final=False)
         await votequorum.setexpected(7)
         await _until_reason(permit, "this node holds the lock")
+
+
+async def test_majority_keeps_lock_after_setexpected(virtual_time) -> None:
+    """Two of four nodes would now be quorate, but they can't take the lock."""
+    async with (
+        simulated_cluster(nodes=4) as cluster,
+        aclosing(LockPermit("majority", stop_within=1, address=cluster.address(1))) as permit,
+        await cluster.connect(1) as votequorum,
+    ):
+        cluster.kill(4)
+        await _until_reason(permit, "this node holds the lock")
+        await votequorum.setexpected(3)
+        with trio.move_on_after(30):
+            while True:
+                assert (await permit.next_permission()).deadline is not None
+
+        async with aclosing(LockPermit("late", stop_within=1, address=cluster.address(2))) as late:
+            with pytest.raises(InvalidParam, match="only 2 of 4 votes"):
+                await _until_reason(late, "this node holds the lock")
+
+        cluster.kill(3)
+        assert (await _until_reason(permit, "only 2 of 4 votes")).deadline is None
+        assert cluster.model.node(1).quorate

@@ -13,7 +13,7 @@ from tests.qdevice.small_clusters import (
     small_clusters,
 )
 from votequorum_ipc.check import Bounds, DeviceKind, Reachability, check
-from votequorum_ipc.cluster import ClusterConfig, DeviceConfig
+from votequorum_ipc.cluster import ClusterConfig, DeviceConfig, NodeConfig
 from votequorum_ipc.running.settings import unsafe_reason
 from votequorum_ipc.types import NodeInfo
 
@@ -22,9 +22,20 @@ def may_lock(info: NodeInfo, config: ClusterConfig) -> bool:
     return info.quorate and not unsafe_reason(info, cmap_keys(config))
 
 
+def with_low_expected_votes(votes: tuple[int, ...]) -> list[ClusterConfig]:
+    """Return configurations that expect less than the nodes' votes, with any device votes, including 0."""
+    nodes = tuple(NodeConfig(nodeid, count) for nodeid, count in enumerate(votes, start=1))
+    found = []
+    for device_votes in range(sum(votes) - 1):
+        for expected_votes in range(device_votes + 2, sum(votes)):
+            device = DeviceConfig(votes=device_votes)
+            found.append(ClusterConfig(nodes, device=device, expected_votes=expected_votes))
+    return found
+
+
 @small_clusters
 def test_two_partitions_never_lock(votes: tuple[int, ...]) -> None:
-    for config in configurations([votes]):
+    for config in configurations([votes]) + with_low_expected_votes(votes):
         with_vote = []
         without_vote = []
         for partition in partitions(config):

@@ -187,14 +187,17 @@ class LockPermit:
         If corosync is busy, leave everything unchanged so that the next call tries again.
         """
         with contextlib.suppress(TryAgain), move_on_after_silence(HEARTBEAT):
-            terms, unsafe_reason = await read_terms(group.cmap, group.votequorum, self._stop_within)
+            at_startup = not self._has_read_terms
+            terms, unsafe_reason = await read_terms(
+                group.cmap, group.votequorum, self._stop_within, at_startup
+            )
             if self._fenced:
                 unsafe_reason = ""
             if unsafe_reason:
                 unsafe_reason += " (or use --fenced if your cluster fences failed nodes)"
                 # An unsafe configuration is fatal at startup, unless it includes a quorum device. In that
                 # case, it may become safe once corosync has seen more nodes.
-                if not self._has_read_terms and not terms.device:
+                if at_startup and not terms.device:
                     self._contender.fatal_error = unsafe_reason
             self._contender.terms = terms
             self._contender.set_unsafe(unsafe_reason)

@@ -23,7 +23,9 @@ _DEVICE_TIMEOUT_FACTOR: Final = 1.6
 still counts until then."""
 
 
-async def read_terms(cmap: Cmap, votequorum: Votequorum | None, stop_within: float) -> tuple[Terms, str]:
+async def read_terms(
+    cmap: Cmap, votequorum: Votequorum | None, stop_within: float, at_startup: bool
+) -> tuple[Terms, str]:
     """Return the lock's timing parameters for this cluster, along with the result of `unsafe_reason`."""
     nodelist = await cmap.items(PREFIX)
     times = FailoverTimes.of(await cmap.get_all(TIMEOUT_KEYS))
@@ -31,10 +33,10 @@ async def read_terms(cmap: Cmap, votequorum: Votequorum | None, stop_within: flo
     if votequorum is not None:
         info = await votequorum.getinfo()
     terms = Terms(lease=times.total, stop_within=stop_within, device=_DEVICE_TIMEOUT_FACTOR * times.device)
-    return terms, unsafe_reason(info, nodelist)
+    return terms, unsafe_reason(info, nodelist, strict=at_startup and not terms.device)
 
 
-def unsafe_reason(info: NodeInfo | None, nodelist: Mapping[str, Value]) -> str:
+def unsafe_reason(info: NodeInfo | None, nodelist: Mapping[str, Value], *, strict: bool = False) -> str:
     """If two nodes could hold a lock at the same time, explain why and how to fix it.
 
     The result can change with the membership, quorum, the expected votes and the configuration.
@@ -42,6 +44,7 @@ def unsafe_reason(info: NodeInfo | None, nodelist: Mapping[str, Value]) -> str:
     Args:
         info: The result of `getinfo` for this node, or None if votequorum is not in use.
         nodelist: The cmap keys that start with `nodelist.`.
+        strict: Object to expected votes that are too low even if this partition has a majority.
 
     Returns:
         The explanation, or an empty string if this node may compete for the lock.
@@ -63,13 +66,14 @@ def unsafe_reason(info: NodeInfo | None, nodelist: Mapping[str, Value]) -> str:
     total_votes = all_node_votes + info.qdevice_votes
     if total_votes > MAX_VOTES:
         return f"this cluster has {total_votes} votes, but votequorum supports at most {MAX_VOTES}"
-    if 2 * info.quorum <= all_node_votes:
+    has_majority = info.quorate and _outvotes_the_rest(info, total_votes)
+    if 2 * info.quorum <= all_node_votes and (strict or not has_majority):
         return (
             f"two partitions can both be quorate, because quorum requires only {info.quorum} of "
             f"{total_votes} votes; once all nodes are up, run 'votequorum-ipc setexpected {total_votes}', "
             "or correct expected_votes in corosync.conf"
         )
-    if info.quorate and not _outvotes_the_rest(info, total_votes):
+    if info.quorate and not has_majority:
         return (
             f"another partition could be quorate too, because quorum requires only {info.quorum} of "
             f"{total_votes} votes until corosync has seen all nodes; start the missing nodes, or "
@@ -81,7 +85,8 @@ def unsafe_reason(info: NodeInfo | None, nodelist: Mapping[str, Value]) -> str:
 def _outvotes_the_rest(info: NodeInfo, total_votes: int) -> bool:
     """Return whether a quorate partition may hold the lock even if the other nodes are quorate too.
 
-    The partition needs a majority of all votes. In a tie, the side without the device wins.
+    The partition needs a majority of all votes. In a tie, the side without the device wins, and neither
+    side wins if there is no device.
     """
     if 2 * info.quorum > total_votes:
         return True
@@ -89,6 +94,8 @@ def _outvotes_the_rest(info: NodeInfo, total_votes: int) -> bool:
     if votes >= info.quorum:
         # Don't count the device. The partition would stay quorate without it, so the quorum service would not
         # notify us if the device voted for the other nodes instead.
+        if info.qdevice_votes == 0:
+            return 2 * votes > total_votes
         return 2 * votes >= total_votes
     if votes == 0:
         # In this tie, the other nodes have no more votes than the device, so they can't be quorate alone.
