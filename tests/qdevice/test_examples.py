@@ -14,7 +14,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -221,6 +221,19 @@ async def test_slow_lease_storage_raises_timeout(lease_time) -> None:
 
     with pytest.raises(Timeout, match="store took longer"):
         await Lease(Slow())(view(1))
+
+
+async def test_holder_keeps_lease_after_outage(tmp_path: Path, lease_time) -> None:
+    """No partition had a majority, so nobody renewed the lease. A takeover would delay the vote."""
+    holder = Lease(tmp_path)
+    other = Lease(tmp_path)
+    assert await holder(view(1))
+    for _ in range(10):
+        lease_time(2)
+        assert not await holder(replace(view(1), _minority_reason="minority"))
+        assert not await other(replace(view(2), _minority_reason="minority"))
+    assert await other(view(2, 1, 2))
+    assert await holder(view(1, 1, 2))
 
 
 async def test_only_two_newest_lease_files_are_kept(tmp_path: Path) -> None:

@@ -121,7 +121,7 @@ class Lease:
         self._silence = silence
         self._latest: _Record | None = None
         self._latest_seen_at = 0.0
-        """When this node first read `_latest`."""
+        """When this node first read `_latest`, or was last in a minority if that is later."""
         self.reason = ""
         """The explanation for the most recent decision, as shown by `votequorum-ipc qdevice status`."""
 
@@ -138,6 +138,8 @@ class Lease:
         if view._minority_reason:
             # Don't renew the lease either, so that a partition that can use it may take it over.
             self.reason = view._minority_reason
+            # The holder may be in a minority too, so its silence doesn't mean that it has failed.
+            self._latest_seen_at = current_time()
             return False
         next_record = self._next_record(record, view.node_id, started)
         if next_record is not None:
