@@ -32,3 +32,10 @@ def test_unsafe_device_votes_get_a_remedy(nodes: int, votes: int) -> None:
     config = ClusterConfig.of(nodes, device=DeviceConfig(votes=votes))
     [bad] = with_remedies(check(config), seconds=5, total_seconds=0).bad
     assert bad.remedies[0] == Remedy(f"set expected_votes: {nodes + votes}", still_bad=())
+
+
+def test_remedy_removes_expected_votes_tracking() -> None:
+    """corosync ignores `expected_votes` while that option is set."""
+    config = ClusterConfig.of(3, device=DeviceConfig(votes=1), expected_votes=4, expected_votes_tracking=True)
+    [bad] = with_remedies(check(config), seconds=5, total_seconds=0).bad
+    assert bad.remedies[0] == Remedy("remove expected_votes_tracking and set expected_votes: 4", still_bad=())

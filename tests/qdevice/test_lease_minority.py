@@ -122,6 +122,29 @@ async def test_corosync_reload_and_setexpected(start_daemon: StartDaemon, tmp_pa
             await device.ballot()
             await votequorum.setexpected(3)
             assert (await device.ballot()).vote
+            await cfg.reload_config()
+            assert MINORITY in (await device.ballot()).reason
+            await votequorum.setexpected(2)
+            assert (await device.ballot()).vote
+
+
+async def test_tracking_overrides_expected_votes(
+    start_daemon: StartDaemon, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """corosync then expects only the nodes' votes, which must not be taken for setexpected."""
+    nodes = tuple(Node(nodeid, f"127.0.0.{nodeid}") for nodeid in range(1, 6))
+    options = {"expected_votes": 7, "expected_votes_tracking": 1}
+    daemon = start_daemon(Config(nodes=nodes, quorum=options, device=Device(model="votequorum-ipc", votes=2)))
+    directory = tmp_path / "lease"
+    directory.mkdir()
+    with daemon.namespace():
+        async with lease(directory) as device, Votequorum.initialize() as votequorum:
+            assert MINORITY in (await device.ballot()).reason
+            assert not (await votequorum.getinfo()).quorate
+            await votequorum.setexpected(3)
+            assert MINORITY in (await device.ballot()).reason
+            assert (await votequorum.getinfo()).node_expected_votes == 5
+    assert "remove expected_votes_tracking and set expected_votes: 7" in caplog.text
 
 
 async def test_no_vote_until_node_list_is_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -133,11 +156,18 @@ async def test_no_vote_until_node_list_is_read(tmp_path: Path, monkeypatch: pyte
             assert (await device.ballot()).vote
 
 
-async def test_lease_votes_without_cmap(tmp_path: Path) -> None:
-    async with simulated_cluster(2, device=DeviceConfig(votes=1)) as cluster:
-        address = cluster.address(1).replace("{service}", "votequorum")
-        async with lease(tmp_path, address=address) as device:
-            assert (await device.ballot()).vote
+@pytest.mark.parametrize("name", ["socket", "votequorum"], ids=["no address", "no listener"])
+async def test_lease_votes_without_cmap(start_daemon: StartDaemon, tmp_path: Path, name: str) -> None:
+    """Without the node list, the device cannot know that one node is a minority."""
+    nodes = tuple(Node(nodeid, f"127.0.0.{nodeid}") for nodeid in (1, 2, 3))
+    device_config = Device(model="votequorum-ipc", votes=1)
+    daemon = start_daemon(Config(nodes=nodes, device=device_config, filesystem_sockets=True))
+    address = tmp_path / name
+    address.symlink_to(daemon.socket_path("votequorum"))
+    directory = tmp_path / "lease"
+    directory.mkdir()
+    async with lease(directory, address=address) as device:
+        assert (await device.ballot()).vote
 
 
 @pytest.mark.parametrize(

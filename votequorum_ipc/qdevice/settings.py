@@ -106,7 +106,7 @@ class Settings:
         if info.node_expected_votes > initial:
             self._reset_by_reload = False
         self._read_key_changes()
-        if self._is_set_by_operator(info.node_expected_votes, initial):
+        if not self.votes.tracking and self._is_set_by_operator(info.node_expected_votes, initial):
             return ""
         return self.votes.minority_reason(members, info)
 

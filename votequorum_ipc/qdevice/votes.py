@@ -24,7 +24,8 @@ in 8 bits, so a larger total would overflow that field."""
 
 _DEVICE_VOTES: Final = "quorum.device.votes"
 _EXPECTED_VOTES: Final = "quorum.expected_votes"
-VOTE_KEYS: Final = (_DEVICE_VOTES, _EXPECTED_VOTES)
+_TRACKING: Final = "quorum.expected_votes_tracking"
+VOTE_KEYS: Final = (_DEVICE_VOTES, _EXPECTED_VOTES, _TRACKING)
 """The cmap keys that `ConfiguredVotes.of` reads in addition to the node list."""
 
 _NODE_KEY: Final = re.compile(r"nodelist\.node\.(\d+)\.")
@@ -64,11 +65,14 @@ class ConfiguredVotes:
         nodes: Maps each node id to the node's votes.
         device: The device's votes.
         initial_expected: The expected votes of a node that has just started.
+        tracking: Whether `expected_votes_tracking` is set. corosync then ignores `expected_votes`, and
+            setexpected can't lower the expected votes.
     """
 
     nodes: Mapping[int, int]
     device: int
     initial_expected: int
+    tracking: bool
 
     @classmethod
     def of(cls, keys: Mapping[str, Value]) -> Self:
@@ -80,7 +84,10 @@ class ConfiguredVotes:
             # corosync expects the default votes from the start.
             device = max(expected - 1, 0)
             expected += device
-        return cls(nodes, device, _get_int(keys, _EXPECTED_VOTES, 0) or expected)
+        tracking = bool(_get_int(keys, _TRACKING, 0))
+        if not tracking:
+            expected = _get_int(keys, _EXPECTED_VOTES, 0) or expected
+        return cls(nodes, device, expected, tracking)
 
     @property
     def total(self) -> int:
@@ -113,10 +120,13 @@ class ConfiguredVotes:
             return ""
         else:
             condition = "unless the device uses a Lease"
+        remedy = f"set expected_votes: {self.total}"
+        if self.tracking:
+            remedy = f"remove expected_votes_tracking and {remedy}"
         return (
             f"until corosync has seen all nodes, two partitions can be quorate {condition}: one with "
             f"{without_device} of {self.total} votes, and the other nodes with the device; "
-            f"set expected_votes: {self.total} in the quorum section of corosync.conf on all nodes"
+            f"{remedy} in the quorum section of corosync.conf on all nodes"
         )
 
     def _smallest_rival(self) -> int | None:
