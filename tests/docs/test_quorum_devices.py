@@ -27,8 +27,8 @@ from tests.conftest import StartDaemon
 from tests.qdevice.small_clusters import cmap_keys
 from tests.qdevice.support import CAST, REGISTERED
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig
+from votequorum_ipc.node.votes import ConfiguredVotes
 from votequorum_ipc.qdevice import QuorumDevice
-from votequorum_ipc.qdevice.votes import ConfiguredVotes
 from votequorum_ipc.testing import SimulatedCluster, simulated_cluster
 
 TEXT = (ROOT / "docs" / "quorum-devices.md").read_text()

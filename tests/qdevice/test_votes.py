@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import replace
 
-from votequorum_ipc.qdevice.votes import ConfiguredVotes
+from votequorum_ipc.node.votes import ConfiguredVotes
 
 from .small_clusters import can_coexist, can_split, cmap_keys, configurations, partitions, small_clusters
 

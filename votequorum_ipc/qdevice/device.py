@@ -21,6 +21,7 @@ from .._util.printing import printable
 from ..errors import Access, CsError, Exist, InvalidParam, Library, MessageError, NotExist, Timeout
 from ..ipc import Address
 from ..ipc.handshake import nothing_listens
+from ..node.votes import ConfiguredVotes
 from ..retry import Backoff, retry
 from ..types import (
     DispatchFlags,
@@ -34,7 +35,6 @@ from ..votequorum import Votequorum
 from .schedule import MAX_VOTE_AGE, Round, Schedule, Timeouts
 from .settings import MODEL_NOT_SET, Settings
 from .upstream import find_corosync_qdevice
-from .votes import ConfiguredVotes
 from .withdrawal import withdraw
 
 _log = logging.getLogger(__name__)

@@ -21,9 +21,9 @@ from ..ipc import Address
 from ..node.failover import MODEL, TIMEOUT_KEYS, FailoverTimes
 from ..node.nodelist import PREFIX
 from ..node.services import Services
+from ..node.votes import VOTE_KEYS, ConfiguredVotes
 from ..types import ALL_TRACK_TYPES, FEATURES, InfoFlags, NodeInfo, Value
 from .schedule import Timeouts
-from .votes import VOTE_KEYS, ConfiguredVotes
 
 T = TypeVar("T")
 

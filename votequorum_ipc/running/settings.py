@@ -2,7 +2,7 @@
 
 The protocol in `rules` assumes that any two quorate partitions share a node or the quorum device. See
 votequorum(5) and corosync.conf(5) for the settings that break this assumption. It can also fail until
-corosync has seen all nodes, as `qdevice.votes` explains. Only one of the quorate partitions then takes part.
+corosync has seen all nodes, as `node.votes` explains. Only one of the quorate partitions then takes part.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Final
 from ..cmap import Cmap
 from ..node.failover import TIMEOUT_KEYS, FailoverTimes
 from ..node.nodelist import PREFIX
-from ..qdevice.votes import MAX_VOTES, member_votes, node_votes
+from ..node.votes import MAX_VOTES, member_votes, node_votes
 from ..types import FEATURES, InfoFlags, NodeInfo, Value
 from ..votequorum import Votequorum
 from .rules import Terms
