@@ -90,7 +90,7 @@ print("done")
 
 @pytest.mark.parametrize("backend", PROGRAMS)
 def test_api_calls_do_not_import_modules(backend):
-    with simulated_cluster_in_thread(nodes=3, device=DeviceConfig(votes=1)) as cluster:
+    with simulated_cluster_in_thread(nodes=3, device=DeviceConfig()) as cluster:
         command = [sys.executable, "-c", PROGRAMS[backend], cluster.address(1)]
         result = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE, check=False)
     assert (result.stdout, result.stderr) == ("done\n", "")
