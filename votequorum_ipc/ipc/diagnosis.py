@@ -23,6 +23,7 @@ import socket
 from collections.abc import Container
 from typing import Final
 
+from .._runtime.forking import delays_fork
 from ..addresses import FORCE_FILESYSTEM_SOCKETS, KNOWN_SERVICES, SOCKET_DIRECTORIES, Address, locate, sibling
 from ..errors import CsError, InvalidParam, Library, error_from_errno
 from .identity import proc_text
@@ -117,6 +118,7 @@ def _not_running_hint() -> str:
     return "Start corosync, or run 'votequorum-ipc serve' to try a simulated cluster"
 
 
+@delays_fork
 def _listens(service: str, address: Address, listening: Container[str]) -> bool:
     """Return whether a service's socket has a listener.
 

@@ -26,6 +26,7 @@ import pwd
 from collections.abc import Collection
 from typing import Final
 
+from .._runtime.forking import delays_fork
 from ..errors import Security
 from ..ring.sockets import Credentials
 
@@ -140,6 +141,7 @@ def _maps_all_users() -> bool:
         return False
 
 
+@delays_fork
 def proc_text(path: str) -> str:
     """Return the contents of a file in /proc, or raise `OSError` if the file can't be read."""
     with open(path, errors="replace") as file:
