@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
+import os
 import subprocess
 import sys
 import threading
@@ -23,7 +24,7 @@ import trio.testing
 from harness.waiting import DEADLINE, eventually
 from tests.ipc.programs import in_child, run
 from tests.ipc.signals import signal_at
-from votequorum_ipc import NodelistNotification, blocking
+from votequorum_ipc import Library, NodelistNotification, blocking, ipc
 from votequorum_ipc import Votequorum as AsyncVotequorum
 from votequorum_ipc._runtime import forking
 from votequorum_ipc._runtime.blocking_backend import run_blocking
@@ -127,6 +128,17 @@ def test_fork_during_async_use(shm_daemon, sweep, step):
         assert sweep(lambda: runner.run(use_async_handle()), step) > 500 // step
 
 
+@pytest.mark.slow
+def test_fork_during_failed_connect(shm_daemon, sweep):
+    """To explain the failure, the library reads files in /proc and looks for corosync's other services."""
+
+    async def connect():
+        with pytest.raises(Library):
+            await ipc.connect("votequorm")
+
+    assert sweep(lambda: run_blocking(connect()), 2) > 25
+
+
 def test_fork_during_handshake(shm_daemon):
     """The forking thread's own event loop is connecting."""
 
@@ -172,6 +184,88 @@ def test_connecting_threads_do_not_delay_each_other(monkeypatch):
     both = threading.Barrier(2, timeout=DEADLINE)
     with ThreadPoolExecutor(2) as pool:
         assert set(pool.map(forking.delays_fork(lambda _: both.wait()), range(2))) == {0, 1}
+
+
+FIRST_CONNECTION = """
+import os, sys, threading, time, types
+from votequorum_ipc._runtime import forking
+from votequorum_ipc.blocking import Votequorum
+
+is_opening = threading.Event()
+is_forking = threading.Event()
+
+def pause(frame, event, argument):
+    if event == "call" and frame.f_code.co_name == "new_epoll":
+        is_opening.set()
+        is_forking.wait()
+
+def sleep(seconds):
+    is_forking.set()
+    time.sleep(seconds)
+
+forking.time = types.SimpleNamespace(monotonic=float, sleep=sleep)  # no delay expires
+threading.setprofile(pause)
+threading.Thread(target=lambda: Votequorum.initialize().close()).start()
+is_opening.wait()
+if os.fork() == 0:
+    os._exit(0)
+print(os.wait()[1])
+"""
+
+
+@pytest.mark.slow
+def test_fork_during_first_connection(shm_daemon):
+    """A logger takes the logging module's lock on first use, and so does that module's at-fork hook."""
+    assert run(shm_daemon, FIRST_CONNECTION).stdout == "0\n"
+
+
+def test_signal_during_fork():
+    """The handler runs in the parent's next Python function. In a hook, its exception would be lost."""
+    parent = os.getpid()
+    called = []
+
+    def profile(frame, event, argument):
+        if event == "call" and frame.f_code.co_filename == forking.__file__ and os.getpid() == parent:
+            called.append(frame.f_code.co_name)
+
+    sys.setprofile(profile)
+    try:
+        in_child(lambda: None)
+    finally:
+        sys.setprofile(None)
+    assert called == ["_before_fork"]
+
+
+def test_hook_of_forking_thread_is_not_delayed(monkeypatch):
+    clock = PatientClock()
+    monkeypatch.setattr(clock, "sleep", lambda _: pytest.fail("waited for its own fork"))
+    monkeypatch.setattr(forking, "time", clock)
+    monkeypatch.setattr(forking, "_forks", [])
+    monkeypatch.setattr(forking, "_this_thread", threading.local())
+    forking._before_fork()
+    assert forking.delays_fork(lambda: "done")() == "done"
+
+
+@pytest.mark.slow
+def test_child_closes_handle_during_cleanup(shm_daemon):
+    """A signal handler or a finalizer can run at any point of the library's at-fork hook."""
+    before = set(resources())
+
+    def check():
+        sys.setprofile(None)
+        assert set(resources()) <= before
+
+    def close_in_child():
+        if os.getpid() != parent:
+            vq.close()
+
+    parent = os.getpid()
+    with blocking.Votequorum.initialize() as vq:
+        vq.fileno()
+        for place in range(1, 60, 4):
+            with signal_at(place, close_in_child):
+                in_child(check)
+            assert vq.getinfo(timeout=DEADLINE).node_id == 1, f"at point {place}"
 
 
 # --- ways of holding a handle ---

@@ -58,11 +58,12 @@ We can't use a `threading.local`. If this module is imported before monkey patch
 
 def _forget_other_threads() -> None:
     for thread in BLOCKING_RUNS.keys() - {threading.get_ident()}:
-        run: BlockingRun | None = BLOCKING_RUNS.pop(thread)
+        run: BlockingRun | None = BLOCKING_RUNS.get(thread)
         while run is not None:
             if run.lock is not None:
                 run.lock.is_orphaned = True
             run = run.outer
+        BLOCKING_RUNS.pop(thread, None)
 
 
 call_in_child(_forget_other_threads)

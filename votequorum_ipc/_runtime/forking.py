@@ -12,6 +12,7 @@ parent while the child lives. Two things make this harder than registering a hoo
 from __future__ import annotations
 
 import functools
+import logging  # noqa: F401 - see the end of this module
 import os
 import threading
 import time
@@ -35,8 +36,9 @@ class _File(Protocol):
 
 _busy: Final[set[int]] = set()
 """The threads that are delaying forks. A lock would also make them wait for each other."""
-_forking: Final[dict[int, int]] = {}
-"""The parent's pid, for each thread that is in the middle of a fork."""
+_forks: Final[list[int]] = []
+"""The parent's pid, once for each fork that is in progress."""
+_this_thread: Final = threading.local()
 _files: Final = weakref.WeakSet[_File]()
 _handlers: Final[list[Callable[[], None]]] = []
 
@@ -64,46 +66,53 @@ def close_in_child(file: _File) -> None:
 
 
 def call_in_child(handler: Callable[[], None]) -> None:
-    """Call `handler` in a forked child, at least once."""
+    """Call `handler` in a forked child, at least once. One call may interrupt another."""
     _handlers.append(handler)
 
 
 def notice_fork() -> None:
     """If this process is a forked child that hasn't released what it inherited, do that now."""
-    if _forking and _forking.get(threading.get_ident()) not in (None, os.getpid()):
+    if _forks and set(_forks) - {os.getpid()}:
         _start_child()
 
 
 def _become_busy(thread: int) -> None:
     # Each side announces itself before it looks for the other, so they can't miss each other.
     _busy.add(thread)
+    if getattr(_this_thread, "is_forking", False):
+        return  # we were called from an at-fork hook
     deadline = time.monotonic() + _MAX_DELAY
-    while set(_forking) - {thread} and time.monotonic() < deadline:
+    while _forks and time.monotonic() < deadline:
         _busy.discard(thread)
         time.sleep(_POLL_INTERVAL)
         _busy.add(thread)
 
 
 def _before_fork() -> None:
+    _forks.append(os.getpid())
+    _this_thread.is_forking = True
     thread = threading.get_ident()
-    _forking[thread] = os.getpid()
     deadline = time.monotonic() + _MAX_DELAY
     while _busy - {thread} and time.monotonic() < deadline:
         time.sleep(_POLL_INTERVAL)
 
 
-def _resume_parent() -> None:
-    _forking.pop(threading.get_ident(), None)
-
-
 def _start_child() -> None:
     _busy.clear()
-    _forking.clear()
     for handler in _handlers:
         handler()
     for file in list(_files):
         file.close()
     _files.clear()
+    # Until now, a finalizer or a signal handler that interrupts us must still notice the fork.
+    _forks.clear()
+    _this_thread.is_forking = False
 
 
-os.register_at_fork(before=_before_fork, after_in_parent=_resume_parent, after_in_child=_start_child)
+# The `before` hooks run in reverse order. Ours must run before logging's, which takes a lock that a busy
+# thread may need. That is why we have imported logging.
+os.register_at_fork(before=_before_fork, after_in_child=_start_child)
+# These hooks must not be Python functions. If a signal arrived during the fork, its handler would run in the
+# hook. An exception such as `KeyboardInterrupt` would then abort the hook, and never reach the program.
+os.register_at_fork(after_in_parent=_forks.pop)
+os.register_at_fork(after_in_parent=functools.partial(setattr, _this_thread, "is_forking", False))

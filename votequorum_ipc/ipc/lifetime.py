@@ -270,7 +270,7 @@ sockets of a leaked connection before the connection itself."""
 
 
 def _close_copies() -> None:
-    for lifetime in _open:
+    for lifetime in list(_open):
         lifetime.close_copy()
     _open.clear()
 

@@ -107,7 +107,7 @@ def _release(resources: Resources, exchange: Exchange) -> None:
 
 
 def _release_copies() -> None:
-    for resources in _unreleased:
+    for resources in list(_unreleased):
         resources.release_copy()
     _unreleased.clear()
     _lingering.clear()
