@@ -10,6 +10,7 @@ import pytest
 import trio
 
 from harness.backends import all_backends, fail_after, settled
+from harness.config import SLOW_TOTEM, Config, Node
 from harness.waiting import DEADLINE
 from tests.cpg_members import ECHO, WHOLE, member, running
 from votequorum_ipc import (
@@ -204,7 +205,7 @@ async def test_messages_stay_in_order_if_another_task_closes():
     assert received == messages[: len(received)]
 
 
-@pytest.mark.parametrize("size", [2, 2000])
+@pytest.mark.parametrize("size", [2, 2000, 100_000])
 @pytest.mark.parametrize("cause", ["latency", "failover"])
 async def test_mcast_does_not_wait_for_join_event(cause, size):
     """Nothing advances the simulator's clock, so the join is still on its way."""
@@ -225,6 +226,36 @@ async def test_mcast_does_not_wait_for_join_event(cause, size):
             assert cpg.next_event_nowait() is None
             cluster.settle()
             assert [await next_message(cpg) for _ in messages] == messages
+
+
+def send_until_blocked(cpg, size):
+    """Return how many messages `mcast` has accepted. Twice corosync's send queue is enough."""
+    limit = 8_000_000 // size
+    for count in range(limit):
+        try:
+            cpg.mcast(bytes(size), timeout=0.5)
+        except Timeout:
+            return count
+    return limit
+
+
+@pytest.mark.slow
+def test_new_member_does_not_overflow_send_queue(start_cluster):
+    """corosync doesn't throttle a connection that is opened while its send queue is nearly full."""
+    cluster = start_cluster(Config(nodes=(Node(1), Node(2)), totem=SLOW_TOTEM))
+    with cluster[1].host.namespace(), contextlib.ExitStack() as handles:
+        old = handles.enter_context(blocking.Cpg.initialize())
+        old.join("old")
+        old.next_event(timeout=DEADLINE)
+        with cluster[2].frozen():  # Without the token, the queue can't drain.
+            sent_by_old = send_until_blocked(old, 100_000)
+            new = handles.enter_context(blocking.Cpg.initialize())
+            new.join("new", timeout=DEADLINE)
+            send_until_blocked(new, 500_000)
+        new.mcast(bytes(500_000), timeout=DEADLINE)
+        new.finalize(timeout=DEADLINE)
+        for _ in range(sent_by_old):
+            assert isinstance(old.next_event(timeout=DEADLINE), CpgMessage)
 
 
 class Scalar(ctypes.c_uint32):

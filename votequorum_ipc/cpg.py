@@ -31,6 +31,7 @@ from .errors import (
     BadHandle,
     Busy,
     CsError,
+    CsErrorCode,
     Exist,
     FailedOperation,
     Interrupt,
@@ -50,7 +51,7 @@ from .types import CpgAddress, CpgConfchg, CpgEvent, CpgMessage, CpgReason, CpgT
 from .types.buffers import Payload, as_buffer, buffer_size
 from .wire import cpg as wire
 from .wire.call import Call
-from .wire.header import message_id
+from .wire.header import message_id, pad_request, reply_error
 
 T = TypeVar("T")
 
@@ -82,6 +83,9 @@ nothing until its token and consensus timeouts have expired. That takes 66 s if 
 
 _MARKER_DELAY: Final = 0.25
 """How long `finalize` waits for pending messages before it checks whether they were dropped, in seconds."""
+
+_MAX_UNCHECKED_BYTES: Final = wire.MAX_MSG_SIZE // 4
+"""How much a new member sends before it checks corosync's send queue; see `_avoid_overflow`."""
 
 _DROPPED: Final = "corosync dropped at least one earlier message, probably because its send queue was full"
 
@@ -137,6 +141,8 @@ class Cpg(Handle[CpgEvent]):
         self._delivery_timeout = INFINITY
         self._echoes = Echoes()
         """Tracks the unfragmented messages. corosync acknowledges fragments, so they need no tracking."""
+        self._has_flow_control = False
+        self._unchecked_bytes = 0
         self._partial_messages: dict[CpgAddress, bytearray] = {}
         connection._on_raw_event = self._observe
 
@@ -437,7 +443,41 @@ class Cpg(Handle[CpgEvent]):
             await self._retry(self._send_fragments, data)
             return
         request = wire.MCAST.encode(guarantee=wire.AGREED, message=data)
+        if not self._has_flow_control:
+            await self._avoid_overflow(len(request))
         await self._retry(self._send_message, request, data)
+
+    async def _avoid_overflow(self, size: int) -> None:
+        """If corosync's send queue is nearly full, wait until flow control applies to this connection.
+
+        libqb only throttles the connections that exist when the queue fills up. If a newer one overflows the
+        queue, corosync stops throttling all others too, and drops their messages. Our first event shows that
+        the danger is over: either our join has passed through the queue, or the cluster has synchronized,
+        which updates the flow control of every connection.
+        """
+        self._unchecked_bytes += size
+        if self._unchecked_bytes <= _MAX_UNCHECKED_BYTES:
+            return
+        if not self._connection.has_news() and await self._send_queue_has_space():
+            self._unchecked_bytes = size
+            return
+        await self._connection.wait_for_news()
+        self._has_flow_control = True
+
+    async def _send_queue_has_space(self) -> bool:
+        """Return whether a quarter of corosync's send queue is free, which fits the largest request.
+
+        corosync rejects a request that doesn't fit into the queue before it looks at the content. We send a
+        padded copy of our join, because that has no other effect.
+        """
+        self._check_can_send()
+        assert self._group is not None
+        join = wire.JOIN.encode(group_name=self._group, pid=self._pid, flags=self._flags)
+        try:
+            response = await self._connection.request(pad_request(join, wire.MAX_MSG_SIZE))
+        except (TryAgain, TooBig):
+            return False
+        return reply_error(response) != CsErrorCode.TRY_AGAIN
 
     def _check_can_send(self) -> None:
         # corosync silently drops a message that follows a leave request, and may never read one that follows
@@ -541,6 +581,7 @@ class Cpg(Handle[CpgEvent]):
         return CpgMessage(event.group_name, sender, bytes(message))
 
     def _confchg(self, event: wire.ConfchgCallback) -> CpgConfchg:
+        self._has_flow_control = True
         left = _changes(event.left_list)
         if self._leave_requested and (self.member, CpgReason.LEAVE) in left.items():
             self._echoes.end()

@@ -36,6 +36,12 @@ def message_id(data: bytes) -> int:
     return id_
 
 
+def pad_request(request: bytes, size: int) -> bytes:
+    """Return `request`, padded with zeros to `size` bytes."""
+    header = ID_AND_SIZE.pack(message_id(request), size)
+    return (header + request[len(header) :]).ljust(size, b"\0")
+
+
 def reply_error(data: bytes) -> int:
     """Return the `error` field of any response or event: 1 (CS_OK) or another `cs_error_t`.
 
