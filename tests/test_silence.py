@@ -1,5 +1,7 @@
 """Tests the timeouts that count only the daemon's silence. A jump of the clock stands for a blocked loop."""
 
+import contextvars
+
 import pytest
 import trio
 
@@ -60,3 +62,18 @@ async def test_child_task_is_not_limited(autojump_clock):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(sleep_for_daemon, 2)
     assert not scope.cancelled_caught
+
+
+async def test_abandoned_call_keeps_other_scopes(autojump_clock):
+    """The garbage collector may close the coroutine of an abandoned task while any other task is running."""
+
+    async def call():
+        with move_on_after_silence(1):
+            await trio.lowlevel.checkpoint()
+
+    abandoned = call()
+    contextvars.Context().run(abandoned.send, None)
+    with trio.fail_after(60), move_on_after_silence(1) as scope:
+        abandoned.close()
+        await never_responds()
+    assert scope.cancelled_caught

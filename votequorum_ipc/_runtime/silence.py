@@ -57,12 +57,12 @@ class SilenceScope:
 
     def __enter__(self) -> Self:
         self.caller = _caller()
-        self._outer = _enclosing.get()
-        _enclosing.set((*self._outer, self))
+        _enclosing.set((*_enclosing.get(), self))
         return self
 
     def __exit__(self, exc_type: type[BaseException] | None, error: object, /, *_: object) -> bool:
-        _enclosing.set(self._outer)
+        # The garbage collector closes an abandoned coroutine in the context of whichever task is running.
+        _enclosing.set(tuple(scope for scope in _enclosing.get() if scope is not self))
         self.cancelled_caught = isinstance(error, _Expired) and error.scope is self
         return self.cancelled_caught
 
