@@ -6,6 +6,7 @@ import math
 import re
 from unittest import mock
 
+import anyio
 import pytest
 import trio
 
@@ -458,6 +459,33 @@ def test_cancelled_wait_ends_in_one_turn(threaded_cluster):
             wait.cancel()
             await asyncio.sleep(0)
             assert wait.cancelled()
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("seconds", [0, math.inf], ids=["timeout", "interrupt"])
+def test_anyio_scope_catches_cancelled_wait(threaded_cluster, seconds):
+    """The scope is cancelled in each turn of the event loop during which the wait is ending anyway."""
+
+    async def wait(connection, scope, interrupt):
+        with scope:
+            await wait_for_any([connection], seconds, interrupt)
+            await anyio.sleep_forever()
+
+    async def main():
+        async with Votequorum.initialize(address=threaded_cluster.address(1)) as votequorum:
+            for turns in range(10):
+                scope = anyio.CancelScope()
+                interrupt = asyncio.Event()
+                task = asyncio.create_task(wait(votequorum.connection, scope, interrupt))
+                await asyncio.sleep(0)
+                if seconds:
+                    interrupt.set()
+                for _ in range(turns):
+                    await asyncio.sleep(0)
+                scope.cancel()
+                await asyncio.wait([task])
+                assert scope.cancelled_caught, f"CancelledError escaped after {turns} turns"
 
     asyncio.run(main())
 
