@@ -70,6 +70,14 @@ def closed_loop(main):
     with contextlib.closing(asyncio.new_event_loop()) as loop:
         loop.run_until_complete(main())
 
+def generators_closed(main):
+    loop = asyncio.new_event_loop()
+    loop.add_signal_handler(signal.SIGINT, loop.stop)
+    task = loop.create_task(main())
+    loop.run_forever()
+    loop.run_until_complete(loop.shutdown_asyncgens())
+    loop.close()
+
 def finished_thread(main):
     loop = asyncio.new_event_loop()
     task = loop.create_task(main())
@@ -89,6 +97,7 @@ STARTS = [
     pytest.param("asyncio_run", marks=pytest.mark.thorough),
     pytest.param("open_loop", marks=pytest.mark.thorough),
     "closed_loop",
+    "generators_closed",
     "finished_thread",
 ]
 

@@ -14,7 +14,7 @@ import contextlib
 import contextvars
 import select
 import types
-from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Hashable, Iterator, Sequence
+from collections.abc import Callable, Coroutine, Generator, Hashable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from .backend_protocol import INFINITY, Event, TaskGroup
@@ -131,6 +131,25 @@ class _Lock:
             self._lock.release()
 
 
+class _Tasks:
+    """A task group that can be cancelled.
+
+    This is not an async generator, because `shutdown_asyncgens` would close it while its task is pending.
+    """
+
+    async def __aenter__(self) -> TaskGroup:
+        async with contextlib.AsyncExitStack() as stack:
+            scope = stack.enter_context(_Scope(INFINITY))
+            group = await stack.enter_async_context(asyncio.TaskGroup())
+            self._stack = stack.pop_all()
+        return lambda function, *args: group.create_task(function(*args)), scope.cancel
+
+    async def __aexit__(self, exc_type: type[BaseException] | None, *details: Any) -> bool | None:
+        if exc_type is GeneratorExit:
+            return False  # the task is being destroyed, and can't wait for its children
+        return await self._stack.__aexit__(exc_type, *details)
+
+
 class _Edges:
     """Waits on a connection's epoll object by registering it with the asyncio loop."""
 
@@ -231,6 +250,7 @@ class AsyncioBackend:
     edges: Final = _Edges
     event: Final = _Event
     lock: Final = _Lock
+    tasks: Final = _Tasks
     unlocked: Final = contextlib.nullcontext
     resume = staticmethod(_complete)
 
@@ -299,17 +319,6 @@ class AsyncioBackend:
             # The entry is already gone if the task was woken just before it was cancelled.
             suspended.pop(waiter, None)
             raise
-
-    @contextlib.asynccontextmanager
-    async def tasks(self) -> AsyncIterator[TaskGroup]:
-        with _Scope(INFINITY) as scope:
-            async with contextlib.AsyncExitStack() as stack:
-                group = await stack.enter_async_context(asyncio.TaskGroup())
-                try:
-                    yield lambda function, *args: group.create_task(function(*args)), scope.cancel
-                except GeneratorExit:
-                    stack.pop_all()  # the task is being destroyed, and can't wait for its children
-                    raise
 
     async def wait_for_any(self, connections: Sequence[Any], interrupt: Event | None) -> None:
         # Child tasks would delay a cancellation by several turns of the loop. And if a `TaskGroup` is
