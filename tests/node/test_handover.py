@@ -64,6 +64,13 @@ async def test_only_one_view_expires(views, publish):
     assert offers == [False, True]
 
 
+async def test_saved_quorum_does_not_use_up_expiry(views, publish):
+    for state in (QUORATE, UNKNOWN):
+        publish(views, state)
+        views.expire()
+    assert not views.offers(Origin.SAVED)
+
+
 async def test_unseen_changes_accumulate_up_to_limit(views, publish):
     changes = [ExpectedVotesChanged(votes) for votes in range(5)]
     publish(views, QUORATE, *changes[:3])

@@ -82,7 +82,7 @@ class Handover:
         """The last task that received a view from `current`."""
         self._is_interrupted = False
         self._expired: QuorumView | None = None
-        """The view that has expired since the iterator's last view, if any."""
+        """The view that `expire` has withheld, if any."""
 
     # --- Producing views ---
 
@@ -131,11 +131,15 @@ class Handover:
     def expire(self) -> None:
         """Withhold the latest view, because it is too old to raise an alarm without another query.
 
-        This works once between two views of the iterator. Otherwise, a task that always pauses for long
-        between its calls, and never waits for a query, would never learn of a fault.
+        This then has no effect until the next `take` or `reset_expiry`. Otherwise, a task that always pauses
+        for long between its calls, and never waits for a query, would never learn of a fault.
         """
-        if self._expired is None and self.has_update:
+        if self._expired is None and self.has_update and self.latest is not None and not self.latest.quorate:
             self._expired = self.latest
+
+    def reset_expiry(self) -> None:
+        """Record that a call has found a recent view, so the task does not always pause for long."""
+        self._expired = None
 
     def offers(self, origin: Origin) -> bool:
         """Return whether the iterator may have the latest view. This implements the table above."""

@@ -192,11 +192,9 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
                 raise Busy("another task is already iterating over this watcher; use current() instead")
             self._views.iterate(task)
             latest = self._views.latest
-            if (
-                latest is not None
-                and boottime() - latest.asked_at > _MAX_ALARM_AGE
-                and not self._poller.is_hung()
-            ):
+            if latest is None or boottime() - latest.asked_at <= _MAX_ALARM_AGE:
+                self._views.reset_expiry()
+            elif not self._poller.is_hung():
                 self._views.expire()
             # A fresh query is better than an earlier call's view, unless the caller never waits for one, or
             # the query would only time out again.

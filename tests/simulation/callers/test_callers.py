@@ -47,8 +47,14 @@ SHORT_HANG = (Episode(Fault.HANG, start=9.9, resume=9.9, end=11.9),)
 
 CRASH = (Episode(Fault.CRASH, start=2.5, resume=2.5, end=6),)
 IDLE_POLLING = Habits(timeout=0, interval=1, idle=((3.5, 30),), waits_for_first_view=True)
+HANG_AND_CRASH = (
+    Episode(Fault.HANG, start=2.5, resume=2.5, end=6),
+    Episode(Fault.CRASH, start=32.5, resume=32.5, end=36),
+)
+TWICE_IDLE = Habits(timeout=0, interval=1, idle=((5.5, 20), (33.5, 60)), waits_for_first_view=True)
 
 FALSE_ALARMS = {
+    "saved-view-after-second-idle": Plan(0, "asyncio", HANG_AND_CRASH, end=66, tasks=(TWICE_IDLE,)),
     "saved-view-after-idle": Plan(0, "asyncio", CRASH, end=36, tasks=(IDLE_POLLING,)),
     "run-in-slow-loop": Plan(0, "asyncio", HICCUP, end=120, turn=0.7),
     "connect-in-slow-loop": Plan(0, "asyncio", HICCUP, end=12, tasks=(SAMPLING,), turn=0.1),
