@@ -4,6 +4,7 @@ The programs run in the virtual time of the caller simulation, in which blocking
 """
 
 import functools
+import logging
 
 import pytest
 import trio
@@ -114,6 +115,24 @@ def test_cluster_status_keeps_its_progress(name):
         assert loop.now() <= 60 * loop.turn
 
     run_slowly(name, 0.7, program)
+
+
+@pytest.mark.parametrize(("turn", "is_stopped"), [(0.8, False), (1.5, True)])
+def test_work_stops_only_beyond_limit(name, turn, is_stopped, caplog):
+    """If the function has to stop, the log must not blame only corosync."""
+
+    async def program(loop):
+        run = functools.partial(
+            run_while_quorate, loop.backend.sleep, 1000, watchdog=False, address=loop.address
+        )
+        await loop.backend.call(run, 150, None)
+
+    with caplog.at_level(logging.INFO, "votequorum_ipc.running"):
+        run_slowly(name, turn, program)
+    assert "starts: this node has quorum" in caplog.messages
+    stops = [message for message in caplog.messages if message.startswith("stops")]
+    assert bool(stops) == is_stopped
+    assert all("this process was blocked" in message for message in stops)
 
 
 def test_lock_is_acquired_and_kept(name):

@@ -110,7 +110,7 @@ def _expiry_cause(latest: Permission) -> str:
     """Explain why a deadline was not extended, given the latest permission."""
     if latest.detail:
         return latest.text
-    return "corosync did not respond in time"
+    return "corosync did not respond in time, or this process was blocked"
 
 
 class _PermitTracker:
