@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from fuzz import planted
 from votequorum_ipc.fuzzing import ProgramFailed, attack, check_server, runs
-from votequorum_ipc.fuzzing.engine import format_case
+from votequorum_ipc.fuzzing.engine import EngineCase, format_case
 from votequorum_ipc.fuzzing.server import running_server
 from votequorum_ipc.strategies import ServerScript, attacks, cases, fuzz_settings, server_scripts
 from votequorum_ipc.strategies.cases import Connect, Send
@@ -208,9 +208,10 @@ check()
     [
         "for name in ['control', 'vendor.pretty']: sys.modules[f'hypothesis.{name}'] = None",
         "sys.modules['hypothesis.control'] = types.SimpleNamespace(current_build_context=object)",
+        "sys.modules['hypothesis.control'] = types.SimpleNamespace(current_build_context=len)",
         "sys.modules[engine.__name__] = types.SimpleNamespace(**vars(engine) | {'ExitReason': None})",
     ],
-    ids=["modules", "attributes", "engine"],
+    ids=["modules", "attributes", "signature", "engine"],
 )
 def test_failure_is_reported_without_internals(removal):
     source = WITHOUT_INTERNALS.format(removal=removal, name=NAME)
@@ -218,6 +219,14 @@ def test_failure_is_reported_without_internals(removal):
     assert "ProgramFailed: sh exited with status 3" in done.stderr
     assert "cut=0" in done.stderr
     assert "did not finish" not in done.stderr
+
+
+@pytest.mark.parametrize("exit_with", [lambda: None, lambda reason: None], ids=["signature", "returns"])
+def test_runner_continues_if_it_cannot_exit(exit_with):
+    runner = type("Runner", (), {"test_function": lambda self, data: data})()
+    runner.exit_with = exit_with
+    EngineCase(runner, is_final=False, data=None).stop_shrinking()
+    assert runner.test_function("case") == "case"
 
 
 def test_case_is_formatted_without_internals(monkeypatch):

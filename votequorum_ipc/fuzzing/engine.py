@@ -10,9 +10,12 @@ from __future__ import annotations
 import contextlib
 import inspect
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Final
 
 from hypothesis import currently_in_test_context
+
+_CHANGED_INTERNALS: Final = (ImportError, AttributeError, TypeError)
+"""The errors that mean that an internal is missing, or has another signature."""
 
 
 @dataclass(frozen=True)
@@ -36,12 +39,17 @@ class EngineCase:
         Rejecting all further cases would not do: hypothesis can spend minutes on generating them, and reports
         `Flaky` instead of the failure if it repeats a case that had another outcome before.
         """
-        with contextlib.suppress(ImportError, AttributeError):
-            from hypothesis.internal.conjecture.engine import ExitReason
 
-            exit_with = self.runner.exit_with
-            reason = ExitReason.very_slow_shrinking
-            self.runner.test_function = lambda _data: exit_with(reason)
+        def exit_instead(*arguments: Any, **options: Any) -> Any:
+            with contextlib.suppress(*_CHANGED_INTERNALS):
+                from hypothesis.internal.conjecture.engine import ExitReason
+
+                self.runner.exit_with(ExitReason.very_slow_shrinking)
+            return type(self.runner).test_function(self.runner, *arguments, **options)
+
+        # This only affects the runner of the current test.
+        with contextlib.suppress(*_CHANGED_INTERNALS):
+            self.runner.test_function = exit_instead
 
 
 def current_case() -> EngineCase | None:
@@ -56,7 +64,7 @@ def current_case() -> EngineCase | None:
 
         context = current_build_context()
         return EngineCase(runner, context.is_final, context.data)
-    except (ImportError, AttributeError):
+    except _CHANGED_INTERNALS:
         return None
 
 
