@@ -1,9 +1,11 @@
 """A client that pauses is fuzzed to its end, and an incomplete healthy run is reported."""
 
+import functools
 import math
 import shutil
 import subprocess
 import sys
+import warnings
 from pathlib import Path
 
 import pytest
@@ -11,7 +13,7 @@ from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
 from fuzz import planted
-from votequorum_ipc.fuzzing import ProgramFailed, check_client, pauses
+from votequorum_ipc.fuzzing import ProgramFailed, check_client, checks, pauses
 from votequorum_ipc.strategies import ServerScript, fuzz_settings
 from votequorum_ipc.strategies.cases import Fault
 
@@ -33,7 +35,7 @@ def executable(tmp_path_factory):
 
 @pytest.fixture
 def client(executable, host, monkeypatch):
-    monkeypatch.setattr(pauses, "_pauses", {})
+    monkeypatch.setattr(pauses, "_patience", {})
     with host.namespace():
         yield executable
 
@@ -74,10 +76,26 @@ def test_pause_beyond_timeout_fails_healthy_run(client):
 
 
 @pytest.mark.slow
-def test_healthy_run_ends_an_event_loop(client):
+@pytest.mark.parametrize("mode", ["events", "slow-exit"])
+def test_healthy_run_ends_an_event_loop(client, mode):
     """Waiting for the disconnect is not a pause, so the later runs don't wait as long."""
-    assert check_client([client, "events"], HEALTHY, timeout=3).returncode == 0
-    assert pauses.default_idle_timeout([client, "events"]) < 3
+    assert check_client([client, mode], HEALTHY, timeout=3).returncode == 0
+    assert pauses.patience_for([client, mode]).idle_timeout < 3
+
+
+@pytest.mark.slow
+def test_event_loop_ends_without_a_timeout(client, monkeypatch):
+    monkeypatch.setattr(checks, "_CLIENT_TIMEOUT", 3)
+    assert check_client([client, "events"], HEALTHY, timeout=math.inf).returncode == 0
+
+
+@pytest.mark.slow
+def test_polling_client_is_fuzzed_and_ended(client):
+    assert check_client([client, "polls"], HEALTHY, timeout=4).returncode == 0
+    few_votes = Fault("votequorum", "getinfo response", {"total_votes": 2})
+    assert check_client([client, "polls"], ServerScript(healthy=True, faults=(few_votes,))).returncode == 0
+    with pytest.raises(ProgramFailed, match="SIGABRT"):
+        check_client([client, "polls"], MANY_VOTES)
 
 
 def test_generated_healthy_script_is_a_healthy_run(client):
@@ -96,8 +114,10 @@ def test_generated_healthy_script_is_a_healthy_run(client):
     ("mode", "warning"), [("fail", "status 1 although the server was healthy"), ("no-calls", "no response")]
 )
 def test_incomplete_healthy_run_warns(client, mode, warning):
-    with pytest.warns(RuntimeWarning, match=warning):
+    """The warning must not fail a test that runs with `-W error`."""
+    with warnings.catch_warnings(record=True, action="error") as shown:
         check_client([client, mode], HEALTHY)
+    assert warning in str(shown[0].message)
 
 
 def test_expected_status_does_not_warn(client):
@@ -118,6 +138,16 @@ def recipe_for(client, mode):
 def test_recipe_fails_if_healthy_run_fails(client):
     with pytest.raises(ProgramFailed, match="exited with status 1"):
         recipe_for(client, "fail")()
+
+
+def test_recipe_fails_if_healthy_run_is_unfinished(client):
+    """This client would exit with 0 if it were disconnected."""
+    program = planted.Program(Path("client.c"), [], ["events"], [])
+    recipe = program.load_recipe(client, "shm", planted.NO_BUG)
+    recipe["check_client"] = functools.partial(check_client, timeout=1)
+    with pytest.raises(ProgramFailed, match="did not exit within") as failure:
+        recipe["test_client"]()
+    assert "the server was healthy" in failure.value.__notes__[0]
 
 
 @pytest.mark.thorough

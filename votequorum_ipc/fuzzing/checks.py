@@ -19,10 +19,10 @@ from ..strategies.steps import HONEST_SIZE, Connect, Step
 from .attacker import SERVED, Attacker, attack_with
 from .command import Command, serving
 from .leaks import find_leak, held_resources
-from .pauses import default_idle_timeout, longest_pause, remember_pause
+from .pauses import Patience, patience_for, remember_pause
 from .processes import describe_exit, output_excerpt, wait_for_exit
 from .reduction import fewer_steps
-from .server import running_server
+from .server import IDLE_TIMEOUT, running_server
 
 # isort: split
 # Keep these imports last. If hypothesis isn't installed, we want the import from `strategies` to fail first,
@@ -47,8 +47,8 @@ _EXIT_TIMEOUT: Final = 1.0
 _REDUCTION_TIMEOUT: Final = 1.0
 """The timeout while we remove steps from a crash. A hang is of no interest then."""
 
-_GRACE_FRACTION: Final = 0.2
-"""The fraction of the timeout within which a client must exit once the healthy server disconnects it."""
+_CLIENT_TIMEOUT: Final = 15.0
+"""The default `timeout` of `check_client`. If there is no timeout, a healthy run still ends after this."""
 
 
 class ProgramFailed(AssertionError):
@@ -188,15 +188,17 @@ def check_client(
     *,
     address: str = "@{service}",
     exit_codes: Collection[int] = (0, 1),
-    timeout: float | None = 15.0,
+    timeout: float | None = _CLIENT_TIMEOUT,
     idle_timeout: float | None = None,
 ) -> ClientRun:
     """Run a client against a hostile server, and check that it exits normally.
 
-    A *healthy run* has a script with `healthy=True` and no faults. Its server waits for a silent client until
-    `timeout`, and then disconnects it. The client must then exit within a fifth of `timeout`. A healthy run
-    issues a `RuntimeWarning` if the client receives no message, or exits with a nonzero status although 0 is
-    in `exit_codes`.
+    A *healthy run* has a script with `healthy=True` and no faults. Its server serves a client that pauses
+    until `timeout`, or for 15 seconds if there is no timeout. It then disconnects the client, which gets
+    another `timeout` to exit. With `idle_timeout=math.inf`, it never disconnects, so the check fails instead.
+
+    A healthy run shows a `RuntimeWarning` if the client receives no message, or exits with a nonzero status
+    although 0 is in `exit_codes`. The warning is never raised as an exception.
 
     Sanitizers are configured to abort on the first error. You can override this by setting `ASAN_OPTIONS` or
     `UBSAN_OPTIONS`.
@@ -227,17 +229,30 @@ def check_client(
         raise ValueError(f"idle_timeout must be positive, got {idle_timeout!r}")
     if timeout is None:
         timeout = math.inf
-    if idle_timeout is None:
-        idle_timeout = default_idle_timeout(command)
+    learned = patience_for(command)
     is_generated = currently_in_test_context()
     # hypothesis often generates a script without faults. A client that waits for events would take the whole
     # timeout each time, so only the first of them counts as a healthy run.
-    if _is_healthy(script) and (not is_generated or longest_pause(command) is None):
-        idle_timeout = math.inf
+    is_healthy_run = _is_healthy(script) and (not is_generated or learned is None)
+    if is_healthy_run:
+        patience = Patience(math.inf)
+    elif idle_timeout is None:
+        patience = learned or Patience()
+    else:
+        patience = Patience(idle_timeout)
 
     def check(run: Run) -> ClientRun:
         __tracebackhide__ = True
-        return _run_client(command, script, address, exit_codes, idle_timeout, run)
+        return _run_client(
+            command,
+            script,
+            address,
+            exit_codes,
+            patience,
+            run,
+            is_healthy_run=is_healthy_run,
+            may_cut_short=is_healthy_run and idle_timeout != math.inf,
+        )
 
     result = run_case(command, script, timeout, check)
     if _is_healthy(script) and not is_generated:
@@ -257,22 +272,33 @@ def _run_client(
     script: ServerScript,
     address: str,
     exit_codes: Collection[int],
-    idle_timeout: float,
+    patience: Patience,
     run: Run,
+    *,
+    is_healthy_run: bool,
+    may_cut_short: bool,
 ) -> ClientRun:
     __tracebackhide__ = True
-    is_healthy_run = _is_healthy(script) and idle_timeout == math.inf
+    timeout = _CLIENT_TIMEOUT if may_cut_short and run.timeout == math.inf else run.timeout
     with tempfile.TemporaryFile() as stdout, tempfile.TemporaryFile() as stderr:
         with contextlib.ExitStack() as listening:
-            server = listening.enter_context(running_server(script, address, idle_timeout=idle_timeout))
+            server = listening.enter_context(
+                running_server(script, address, None, patience.idle_timeout, patience.activity_limit)
+            )
+            session = server.session
             with _started(command, stdout, stderr, run) as process:
-                returncode = wait_for_exit(process, run.timeout)
-                final_pause = server.session.idle_time()
-                if returncode is None and is_healthy_run and final_pause > run.timeout / 2:
-                    # A client that handles events until corosync stops is not hung.
-                    listening.close()
-                    returncode = wait_for_exit(process, _GRACE_FRACTION * run.timeout)
-                    final_pause = 0.0
+                returncode = wait_for_exit(process, timeout)
+                longest_pause = max(session.longest_pause, session.idle_time())
+                activity_limit = math.inf
+                if returncode is None and may_cut_short:
+                    if session.connections and longest_pause > IDLE_TIMEOUT:
+                        # A client that polls, or handles events, until corosync stops is not hung.
+                        listening.close()
+                        longest_pause = session.longest_pause
+                        activity_limit = session.activity_at_new_message
+                        returncode = wait_for_exit(process, run.timeout)
+                    elif timeout < run.timeout:
+                        returncode = wait_for_exit(process, run.timeout)
 
         error: Exception
         if returncode is None:
@@ -282,20 +308,24 @@ def _run_client(
             error = ProgramFailed(f"{command[0]} {describe_exit(returncode)}")
         elif not server.connections:
             error = RuntimeError(f"{command[0]} {describe_exit(returncode)} without connecting to {address}")
-        elif is_healthy_run and not server.session.activity:
+        elif is_healthy_run and not session.activity:
             error = RuntimeError(
                 f"{command[0]} {describe_exit(returncode)} without sending libqb's handshake"
             )
         else:
             if is_healthy_run:
-                remember_pause(command, max(server.session.longest_pause, final_pause))
-            sent = tuple(message.frame() for message in server.session.sent if message.layout is not None)
+                remember_pause(command, longest_pause, activity_limit)
+            sent = tuple(message.frame() for message in session.sent if message.layout is not None)
             return ClientRun(returncode, _text(stdout), _text(stderr), sent)
         if is_healthy_run:
             error.add_note("the server was healthy: this run had no faults")
-        if excerpt := "\n".join(filter(None, map(output_excerpt, [stdout, stderr]))):
-            error.add_note(f"the client printed:\n{excerpt}\n")
+        _add_client_output(error, stdout, stderr)
         raise error
+
+
+def _add_client_output(error: Exception, stdout: IO[bytes], stderr: IO[bytes]) -> None:
+    if excerpt := "\n".join(filter(None, map(output_excerpt, [stdout, stderr]))):
+        error.add_note(f"the client printed:\n{excerpt}\n")
 
 
 def _warn_if_incomplete(command: Command, result: ClientRun, exit_codes: Collection[int]) -> None:
@@ -309,7 +339,11 @@ def _warn_if_incomplete(command: Command, result: ClientRun, exit_codes: Collect
         problem = "received no response or event from the healthy server, so there are no messages to fuzz"
     else:
         return
-    warnings.warn(f"{command[0]} {problem}", RuntimeWarning, stacklevel=3)
+    try:
+        warnings.warn(f"{command[0]} {problem}", RuntimeWarning, stacklevel=3)
+    except RuntimeWarning as warning:
+        # `-W error` must not fail the tests in which such a run is intended.
+        warnings.showwarning(warning, RuntimeWarning, __file__, 0)
 
 
 @contextlib.contextmanager

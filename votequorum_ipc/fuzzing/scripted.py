@@ -40,6 +40,9 @@ from .raw import SharedFiles
 from .responders import BARE_RESPONSE, Responder, zeros
 from .simulated import SimulatedNode, SimulatedResponder
 
+IDLE_TIMEOUT: Final = 0.1
+"""`hostile_server` disconnects a client that has been idle for this many seconds."""
+
 _MAX_IDLE_CHECKS: Final = 30
 """How many times the idle timeout may expire before we disconnect a client, even if the client is busy.
 
@@ -53,14 +56,22 @@ _FLOOD_SIZE: Final = 400
 
 
 class Session:
-    """The state that all connections to a server share."""
+    """The state that all connections to a server share.
 
-    def __init__(self, script: ServerScript) -> None:
+    Args:
+        script: The script to follow.
+        activity_limit: The `activity` from which `IDLE_TIMEOUT` replaces each connection's idle timeout.
+    """
+
+    def __init__(self, script: ServerScript, activity_limit: float = math.inf) -> None:
         self.node = SimulatedNode(script.nodes, script.transport)
         self.connections: list[ScriptedServer] = []
         self.sent: list[Outgoing] = []
         self.activity = 0
         """Increases with each connection and request."""
+        self.activity_limit = activity_limit
+        self.activity_at_new_message = 0
+        """The `activity` when we last sent a message that we had not sent before."""
         self.delays = 0
         """The number of responses that are being delayed. A client that waits for one is not idle."""
         self.longest_pause = 0.0
@@ -84,6 +95,8 @@ class Session:
         """Count a message that is about to be sent, and return the effects of the faults that it triggers."""
         number = self._counts[service, message]
         self._counts[service, message] += 1
+        if number == 0:
+            self.activity_at_new_message = self.activity
         effects = []
         for fault in self._faults:
             if (fault.service, fault.message) != (service, message) or number < fault.skip:
@@ -216,7 +229,8 @@ class ScriptedServer:
         activity = self._session.activity
         idle_checks = 0
         while idle_checks < _MAX_IDLE_CHECKS:
-            with trio.move_on_after(self._idle_timeout) as scope:
+            idle_timeout = self._idle_timeout if activity < self._session.activity_limit else IDLE_TIMEOUT
+            with trio.move_on_after(idle_timeout) as scope:
                 await trio.lowlevel.wait_readable(epoll)
             # Check the client's state before polling. If we polled first, the client could send a request and
             # block between the two checks, and we would wrongly conclude that it's idle.

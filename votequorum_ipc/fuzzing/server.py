@@ -6,12 +6,12 @@ import concurrent.futures
 import contextlib
 import errno
 import itertools
+import math
 import os
 import socket
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
 
 import trio
 
@@ -19,11 +19,9 @@ from ..addresses import KNOWN_SERVICES, locate
 from ..strategies import ServerScript
 from ..strategies.services import Services, resolve_services
 from ..wire import ServiceMessages
+from .scripted import IDLE_TIMEOUT as IDLE_TIMEOUT
 from .scripted import ScriptedServer as ScriptedServer
 from .scripted import Session
-
-IDLE_TIMEOUT: Final = 0.1
-"""`hostile_server` disconnects a client that has been idle for this many seconds."""
 
 _server_numbers = itertools.count(1)
 
@@ -72,10 +70,11 @@ def running_server(
     address: str | None = None,
     services: Services | None = None,
     idle_timeout: float = IDLE_TIMEOUT,
+    activity_limit: float = math.inf,
 ) -> Iterator[RunningServer]:
     """Like `hostile_server`, but also keep a record of the conversation."""
     address = address or f"@hostile-{os.getpid()}-{next(_server_numbers)}-{{service}}"
-    server = RunningServer(address, Session(script), idle_timeout)
+    server = RunningServer(address, Session(script, activity_limit), idle_timeout)
     declarations = resolve_services(services or script.services or KNOWN_SERVICES)
     with contextlib.ExitStack() as stack:
         listeners = {}

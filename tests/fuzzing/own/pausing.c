@@ -1,6 +1,6 @@
 /* A client that pauses between two calls, and aborts if the second one reports more than 1,000 votes.
  *
- * Usage: pausing MILLISECONDS|events|fail|no-calls
+ * Usage: pausing MILLISECONDS|events|polls|slow-exit|fail|no-calls
  */
 #include <stdlib.h>
 #include <string.h>
@@ -24,6 +24,19 @@ int main(int argc, char **argv)
     if (strcmp(argv[1], "events") == 0) {
         votequorum_dispatch(handle, CS_DISPATCH_BLOCKING);
         return 0;
+    }
+    if (strcmp(argv[1], "slow-exit") == 0) {
+        votequorum_dispatch(handle, CS_DISPATCH_BLOCKING);
+        usleep(700000);
+        return 0;
+    }
+    if (strcmp(argv[1], "polls") == 0) {
+        do {
+            usleep(400000);
+            if (votequorum_getinfo(handle, 0, &info) != CS_OK)
+                return 0;
+        } while (info.total_votes <= 1000);
+        abort();
     }
     usleep(1000 * atoi(argv[1]));
     if (votequorum_getinfo(handle, 0, &info) != CS_OK)
