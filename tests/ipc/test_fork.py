@@ -332,7 +332,7 @@ HOLDERS = {
 def test_child_drops_handle_of_other_thread(daemon, holder):
     """CPython frees the state of the other threads before it calls the hooks of `os.register_at_fork`."""
     hold, handle = HOLDERS[holder]
-    options = ("-Wdefault::ResourceWarning",)
+    options = ("-Wdefault::ResourceWarning", "-Wignore:This process:DeprecationWarning")
     done = run(daemon, HOLDING.format(hold=hold, handle=handle), *options)
     assert (done.stdout, done.stderr) == ("1 NodelistNotification\n", "")
 
