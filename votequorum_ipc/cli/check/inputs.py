@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import atexit
+import gc
 import sys
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -54,6 +56,7 @@ def read_running_cluster(options: Options) -> Source:
 def load_property(spec: str) -> Property:
     """Import a custom property given as MODULE:FUNCTION. The current directory is searched first."""
     module_name, _, function_name = spec.partition(":")
+    atexit.unregister(gc.freeze)  # only the final garbage collection flushes the module's open files
     sys.path.insert(0, "")
     try:
         function = getattr(import_module(module_name), function_name)
