@@ -24,6 +24,9 @@ pytestmark = [
     pytest.mark.parametrize("name", ["trio", "asyncio"]),
 ]
 
+SHORTEST_TOKEN = 2350
+"""Gives three nodes the token timeout that is the default for one or two nodes, in milliseconds."""
+
 
 class Loop:
     """An event loop with a task that blocks it for `turn` seconds at a time."""
@@ -85,6 +88,17 @@ def test_watcher_reports_quorum(name, turn):
     run_slowly(name, turn, program)
 
 
+def test_watcher_keeps_quorum_at_limit(name):
+    """trio runs its tasks in random order, so a response can wait for two turns."""
+
+    async def program(loop):
+        async with watch_quorum(loop.address) as watcher:
+            while loop.now() < 300:
+                assert (await watcher.current()).quorate
+
+    run_slowly(name, 1.2, program)
+
+
 def test_watcher_detects_hang(name):
     async def program(loop):
         async with watch_quorum(loop.address) as watcher:
@@ -117,7 +131,7 @@ def test_cluster_status_keeps_its_progress(name):
     run_slowly(name, 0.7, program)
 
 
-@pytest.mark.parametrize(("turn", "is_stopped"), [(0.8, False), (1.5, True)])
+@pytest.mark.parametrize(("turn", "is_stopped"), [(0.7, False), (1.5, True)])
 def test_work_stops_only_beyond_limit(name, turn, is_stopped, caplog):
     """If the function has to stop, the log must not blame only corosync."""
 
@@ -128,7 +142,7 @@ def test_work_stops_only_beyond_limit(name, turn, is_stopped, caplog):
         await loop.backend.call(run, 150, None)
 
     with caplog.at_level(logging.INFO, "votequorum_ipc.running"):
-        run_slowly(name, turn, program)
+        run_slowly(name, turn, program, token=SHORTEST_TOKEN)
     assert "starts: this node has quorum" in caplog.messages
     stops = [message for message in caplog.messages if message.startswith("stops")]
     assert bool(stops) == is_stopped
@@ -146,7 +160,7 @@ def test_lock_is_acquired_and_kept(name):
         await run_while_quorate(work, lock="test", watchdog=False, address=loop.address)
         assert len(starts) == 1
 
-    run_slowly(name, 0.5, program)
+    run_slowly(name, 0.4, program, token=SHORTEST_TOKEN)
 
 
 def test_device_keeps_voting(name):
