@@ -21,6 +21,15 @@ FREEZE = (Episode(Fault.FREEZE, start=2, resume=14, end=20),)
 POLLING = Habits(timeout=0, interval=0.1, waits_for_first_view=True)
 SAMPLING = Habits(interval=1, iterates=False)
 
+PARTITION_AND_CRASH = (
+    Episode(Fault.PARTITION, start=5.363, resume=5.363, end=18.404),
+    Episode(Fault.CRASH, start=19.721, resume=19.721, end=25.125),
+)
+IMPATIENT = (
+    Habits(timeout=0, interval=0.3, idle=((4.335, 5.627),)),
+    Habits(0.01, 1, iterates=False, cancelled=0.3, idle=((17.813, 19.988),), waits_for_first_view=True),
+)
+
 KNOWN_CALLERS = {
     "next_view-1s": Plan(0, "blocking", HANG, end=24, tasks=(Habits(timeout=1),)),
     "wait_for-1s": Plan(0, "wait_for", HANG, end=24, tasks=(Habits(timeout=1),)),
@@ -31,6 +40,16 @@ KNOWN_CALLERS = {
     "patient": Plan(0, "trio", PAUSE, end=26, tasks=(SAMPLING,), patience=math.inf),
     "patient-loop": Plan(0, "trio", PAUSE, end=26, tasks=(Habits(),), patience=30),
     "beside-current": Plan(0, "blocking", HANG, end=24, tasks=(Habits(timeout=0.2), SAMPLING)),
+    "cancelled-while-closing": Plan(
+        4001425,
+        "asyncio",
+        PARTITION_AND_CRASH,
+        end=32,
+        tasks=IMPATIENT,
+        start=3.708,
+        patience=0.5,
+        turn=0.018,
+    ),
     "run": Plan(0, "trio", PAUSE, end=26, start=13),
 }
 
