@@ -280,7 +280,7 @@ def _can_starve(plan: Plan) -> bool:
 
 def _check_work(plan: Plan, work: list[Belief]) -> Iterator[str]:
     """Promises 1 to 3, for `run_while_quorate`."""
-    lag = _RETURN_TURNS * plan.turn
+    lag = _QUERY_TURNS * plan.turn
     for is_running, moment, expected in _wrong_beliefs(plan, _run_bounds(plan), work, (), lag):
         state = "is running" if is_running else "is not running"
         yield f"at {moment:.3f} the function {state}, {expected.describe(moment)}"
