@@ -19,9 +19,12 @@ class Raised(TimeoutError):
 
 
 def _is_finalizing(frame: FrameType | None) -> bool:
-    """Whether this frame runs on behalf of the garbage collector."""
+    """Whether this frame may run on behalf of the garbage collector.
+
+    That includes a generator expression, which is resumed once more if `any` or `next` has abandoned it.
+    """
     while frame is not None and "/votequorum_ipc/" in frame.f_code.co_filename:
-        if frame.f_code.co_name == "__del__":
+        if frame.f_code.co_name in ("__del__", "<genexpr>"):
             return True
         frame = frame.f_back
     return False
