@@ -84,7 +84,7 @@ def test_asyncio_example_finds_injected_bug():
     """The injected bug makes the application accept writes without quorum."""
     schedule = (Happening("kill", (3,)), Happening("partition", ((1,),)))
     load(ASYNCIO)["test_writes_need_quorum"].hypothesis.inner_test(schedule)
-    careless = ASYNCIO.replace("return view.quorate", "return bool(view.members)")
+    careless = ASYNCIO.replace("return view.quorate is True", "return bool(view.members)")
     with pytest.raises(AssertionError):
         load(careless)["test_writes_need_quorum"].hypothesis.inner_test(schedule)
 
