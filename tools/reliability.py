@@ -1,4 +1,4 @@
-"""Measure the figures in docs/reliability.md: `python -m tools.reliability [NAME...]`.
+"""Measure the figures in docs/faults.md: `python -m tools.reliability [NAME...]`.
 
 Each measurement is a function that prints its result. Timings depend on the machine.
 """
