@@ -62,6 +62,15 @@ def test_grace_period_grows_if_daemon_is_slow(liveness):
     assert liveness.on_cancel(81, is_silent=False) == pytest.approx(GRACE_PERIOD)
 
 
+def test_long_grace_period_does_not_use_up_timeout(liveness):
+    """Cancelled `current()` calls lengthen the grace period, but don't run a query during it."""
+    for now in range(10, 80, 10):
+        liveness.on_progress(now)
+        liveness.on_query(now)
+    liveness.on_progress(71.49)
+    assert liveness.on_query(71.49) == pytest.approx(71.49 + 1.5)
+
+
 def test_watcher_retries_hung_handshake():
     """Without a timeout, nothing else would notice that a hung daemon has resumed."""
     liveness = Liveness(timeout=math.inf, decision_timeout=math.inf, suspended=0)
