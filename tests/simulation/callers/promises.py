@@ -39,6 +39,9 @@ _POLL_INTERVAL: Final = 1.0
 _MAX_AGE_IN_POLLS: Final = 2.5
 """The maximum age of a QUORATE view, in polling intervals."""
 
+_MAX_ALARM_AGE: Final = 8.0
+"""The maximum age in seconds of a view that is not QUORATE, after a call has timed out."""
+
 _TOKEN_AGE_LAG: Final = 1.5
 """How many seconds corosync may take to report that the token is overdue."""
 
@@ -203,6 +206,10 @@ def _check_alarm(plan: Plan, result: Result) -> Iterator[str]:
     if not result.is_current:
         # The call may have waited for long, or may return the view of a query that ended just before it.
         since = result.returned_at - _lag(plan, plan.tasks[0])
+        for start, end in plan.tasks[0].idle:
+            # An idle period is an interval between two calls too, but it doesn't excuse a very old view.
+            if start < since <= end <= result.returned_at:
+                since = min(since, max(start, result.called_at - _MAX_ALARM_AGE))
     if not _has_fault(plan, since, result.returned_at):
         yield f"at {result.returned_at:.3f} a call returns {told(result.view)}, although there is no fault"
 
