@@ -13,6 +13,7 @@ import subprocess
 import sys
 import threading
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
@@ -33,12 +34,17 @@ from votequorum_ipc.ipc import wait_for_any
 pytestmark = pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")
 
 
-def resources() -> list[str]:
-    """Return this process's file descriptors and libqb mappings, according to the kernel."""
-    found = [line for line in Path("/proc/self/maps").read_text().splitlines() if "/dev/shm/qb-" in line]
+def resources() -> Counter[str]:
+    """Count this process's file descriptors and libqb mappings, according to the kernel.
+
+    Pipes are only counted, not identified. Once a test has used uvloop, libuv replaces a pipe in each child.
+    """
+    maps = Path("/proc/self/maps").read_text().splitlines()
+    found = Counter(line for line in maps if "/dev/shm/qb-" in line)
     for link in Path("/proc/self/fd").iterdir():
         with contextlib.suppress(FileNotFoundError):  # the directory itself
-            found.append(f"{link.name}: {link.readlink()}")
+            target = str(link.readlink())
+            found["pipe" if target.startswith("pipe:") else f"{link.name}: {target}"] += 1
     return found
 
 
@@ -63,11 +69,11 @@ def sweep(monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[[Callable[[], No
     monkeypatch.setattr(forking, "time", clock)
 
     def fork_during(scenario: Callable[[], None], step: int) -> int:
-        before = set(resources())
+        before = resources()
         children: list[Future[None]] = []
 
         def check() -> None:
-            assert set(resources()) <= before
+            assert resources() <= before
 
         def fork() -> None:
             """Return once the child has exited, or the fork is waiting for this thread."""
@@ -143,26 +149,26 @@ def test_fork_during_handshake(shm_daemon):
     """The forking thread's own event loop is connecting."""
 
     async def main():
-        before = set(resources())
+        before = resources()
 
         def check():
-            assert set(resources()) <= before
+            assert resources() <= before
 
         async with trio.open_nursery() as nursery:
             with shm_daemon.frozen():
                 nursery.start_soon(use_async_handle)
                 await trio.testing.wait_all_tasks_blocked()
-                assert set(resources()) - before
+                assert resources() - before
                 in_child(check)
 
     trio.run(main)
 
 
 def test_fork_while_thread_waits(daemon):
-    before = set(resources())
+    before = resources()
 
     def check():
-        assert set(resources()) <= before
+        assert resources() <= before
 
     with blocking.Votequorum.initialize() as vq, ThreadPoolExecutor(1) as pool:
         event = pool.submit(vq.next_event, timeout=DEADLINE)
@@ -249,11 +255,11 @@ def test_hook_of_forking_thread_is_not_delayed(monkeypatch):
 @pytest.mark.slow
 def test_child_closes_handle_during_cleanup(shm_daemon):
     """A signal handler or a finalizer can run at any point of the library's at-fork hook."""
-    before = set(resources())
+    before = resources()
 
     def check():
         sys.setprofile(None)
-        assert set(resources()) <= before
+        assert resources() <= before
 
     def close_in_child():
         if os.getpid() != parent:
