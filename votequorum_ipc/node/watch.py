@@ -89,6 +89,8 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         self._require_provider = require_provider
 
         self._views = Handover(CHANGE_LIMIT)
+        self._published_at = -math.inf
+        """When the latest view was built, as a `boottime` value. Its query may have begun much earlier."""
         self._queries: SharedQuery[QuorumView | None] = SharedQuery()
         self._active_calls = 0
         self._active_loop: Hashable = None
@@ -191,8 +193,7 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
             if self._iterating:
                 raise Busy("another task is already iterating over this watcher; use current() instead")
             self._views.iterate(task)
-            latest = self._views.latest
-            if latest is None or boottime() - latest.asked_at <= _MAX_ALARM_AGE:
+            if boottime() - self._published_at <= _MAX_ALARM_AGE:
                 self._views.reset_expiry()
             elif not self._poller.is_hung():
                 self._views.expire()
@@ -285,6 +286,7 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
             return None
         view = self._view(result)
         self._views.publish(view)
+        self._published_at = boottime()
         if self._views.has_update:
             self._wake_iterator()
         return view

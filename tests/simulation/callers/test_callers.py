@@ -71,8 +71,16 @@ HANG_AND_CRASH = (
     Episode(Fault.CRASH, start=32.5, resume=32.5, end=36),
 )
 TWICE_IDLE = Habits(timeout=0, interval=1, idle=((5.5, 20), (33.5, 60)), waits_for_first_view=True)
+LONG_PAUSE = (Episode(Fault.PAUSE, start=2.5, resume=15, end=25),)
+IDLE_AFTER_LONG_QUERY = (
+    Habits(timeout=0, interval=1, idle=((15.5, 50),), waits_for_first_view=True),
+    Habits(interval=0.3, iterates=False, idle=((15, 55),)),
+)
 
 FALSE_ALARMS = {
+    "idle-after-long-query": Plan(
+        0, "trio", LONG_PAUSE, end=56, tasks=IDLE_AFTER_LONG_QUERY, patience=math.inf
+    ),
     "saved-view-after-second-idle": Plan(0, "asyncio", HANG_AND_CRASH, end=66, tasks=(TWICE_IDLE,)),
     "saved-view-after-idle": Plan(0, "asyncio", CRASH, end=36, tasks=(IDLE_POLLING,)),
     "run-in-slow-loop": Plan(0, "asyncio", HICCUP, end=120, turn=0.7),
