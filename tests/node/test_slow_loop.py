@@ -111,6 +111,20 @@ def test_watcher_detects_hang(name):
     run_slowly(name, 0.7, program)
 
 
+@pytest.mark.parametrize("turns", [0, 5, 20, 35])
+def test_cancel_while_connecting(name, turns):
+    """A program that shuts down must not have to wait until its watcher has connected."""
+
+    async def program(loop):
+        async with watch_quorum(loop.address) as watcher:
+            expires_at = loop.now() + turns * loop.turn
+            assert await loop.backend.next_view(watcher, turns * loop.turn, None) is None
+            assert loop.now() - expires_at <= 15 * loop.turn
+            assert (await anext(watcher)).quorate
+
+    run_slowly(name, 0.7, program)
+
+
 def test_old_response_is_not_quorate(name):
     """Every response has waited for longer than a view may be old, and the error says who is to blame."""
 

@@ -34,7 +34,7 @@ from .callers import calling_task, cancellation_check, records_caller
 from .explain import why_not_quorate, why_undecided
 from .failover import FailoverTimes
 from .handover import Handover, Origin
-from .liveness import DECISION_SHARE
+from .liveness import DECISION_SHARE, GRACE_PERIOD
 from .liveness import DEFAULT_TIMEOUT as DEFAULT_TIMEOUT
 from .poller import Poller
 from .services import Services
@@ -244,10 +244,17 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
             with contextlib.suppress(BadHandle), move_on_after_silence(grace_period):
                 await self._queries.run(self._refresh, after=self._queries.started)
 
-        if not self._has_saved_view() and (self._has_unseen_view() or self._poller.is_due()):
-            grace_period = self._poller.on_cancel()
-            if grace_period > 0:
-                await shielded(math.inf, query, grace_period)
+        if self._has_saved_view() or not (self._has_unseen_view() or self._poller.is_due()):
+            return
+        grace_period = self._poller.on_cancel()
+        if grace_period <= 0:
+            return
+        # In a slow event loop, a query takes much longer than corosync's silence. A loop that polls needs
+        # that time, but a single cancellation is more likely a shutdown, which must not wait.
+        limit = math.inf
+        if self._views.cancellations == 1:
+            limit = grace_period + GRACE_PERIOD
+        await shielded(limit, query, grace_period)
 
     def _has_saved_view(self) -> bool:
         """Return whether a cancelled call has left an update that is still safe to report."""
