@@ -29,6 +29,7 @@ def test_random_cluster_scenario_keeps_invariants(number: int) -> None:
 
 
 REGRESSION_SEEDS = {
+    3_002_077: "only the quorum connection was closed, and the last membership change omitted a restart",
     7_000_280: "a reload excluded a device that was about to register again, and its name stayed registered",
     30_000_074: "two other nodes changed between their answers, and a view had one before and one after",
     555_000_007: "the first query after a reconnect was repeated, and reported a change before Connected",

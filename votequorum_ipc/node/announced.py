@@ -143,6 +143,23 @@ class Announced:
                 self._apply_quorum_event(event)
         self._finish_update()
 
+    def until_gap(self, events: Sequence[Any]) -> list[Any]:
+        """Return the notifications before the first membership that the quorum service hasn't reported.
+
+        If that service's connection has closed, we can't tell which nodes have restarted since.
+        """
+        reported = {
+            event.ring_id
+            for event in (*self._pending_memberships, *events)
+            if isinstance(event, QuorumNodelistNotification)
+        }
+        complete = []
+        for event in events:
+            if isinstance(event, NodelistNotification) and event.ring_id not in reported:
+                break
+            complete.append(event)
+        return complete
+
     def add_keys(self, keys: Mapping[str, Value]) -> None:
         """Add the cmap values that were unavailable at first."""
         for key, value in keys.items():

@@ -321,6 +321,8 @@ class Follower:
                 events = received + events
             else:
                 events += received
+        if first_error is not None and self._has_quorum_model_1:
+            events = self._announced.until_gap(events)
         self._announced.apply(events)
         self._draining = False
         if first_error is not None:
