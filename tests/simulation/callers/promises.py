@@ -57,6 +57,9 @@ _TIMER_SLACK: Final = 0.01
 _QUERY_TIME: Final = 0.001
 """A call with no more than this timeout may be cancelled during every query, in seconds."""
 
+_QUERY_DELAYS: Final = 5
+"""How many times a slow daemon delays one query. The manual's "too short for a query" includes that time."""
+
 _RECONNECT_DELAY: Final = 2.0
 """The maximum delay between two attempts to connect, in seconds."""
 
@@ -276,7 +279,7 @@ def _lag(plan: Plan, habits: Habits) -> float:
 def _can_starve(plan: Plan) -> bool:
     """Whether the loop relies on saved views, and each QUORATE one is outdated before the next call."""
     iterator, *others = plan.tasks
-    query_time = _QUERY_TIME + _QUERY_TURNS * plan.turn
+    query_time = _QUERY_TIME + _QUERY_DELAYS * plan.pace + _QUERY_TURNS * plan.turn
     if plan.backend == "blocking" or iterator.timeout > query_time:
         return False
     max_age = _MAX_AGE_IN_POLLS * min(_POLL_INTERVAL, (plan.token + plan.consensus) / 4)
