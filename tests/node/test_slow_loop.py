@@ -111,6 +111,27 @@ def test_watcher_detects_hang(name):
     run_slowly(name, 0.7, program)
 
 
+@pytest.mark.parametrize(("turn", "timeout"), [(0.03, 0.5), (0.1, 0), (0.1, 0.5)])
+def test_polling_detects_hung_handshake(name, turn, timeout):
+    """corosync restarts and hangs between two calls, so every call is cancelled during a handshake."""
+
+    async def program(loop):
+        async with watch_quorum(loop.address) as watcher:
+            assert (await anext(watcher)).quorate
+            for fault in (loop.cluster.kill, loop.cluster.up, loop.cluster.pause):
+                loop.faults.append(functools.partial(fault, 1))
+                await loop.backend.sleep(1)
+            for _ in range(4):
+                view = await loop.backend.next_view(watcher, timeout, None)
+                if view is not None:
+                    break
+                await loop.backend.sleep(3)
+        assert view is not None
+        assert isinstance(view.error, Timeout)
+
+    run_slowly(name, turn, program)
+
+
 @pytest.mark.parametrize("turns", [0, 5, 20, 35])
 def test_cancel_while_connecting(name, turns):
     """A program that shuts down must not have to wait until its watcher has connected."""

@@ -208,6 +208,10 @@ class Liveness:
         if not is_silent:
             self.on_progress(now)
         deadline = self.on_query(now)
+        if now >= deadline and self.failover is None:
+            # Let the handshake report its timeout. `on_connect` extends that timeout by the time that a slow
+            # event loop needs to start the handshake, so no shorter grace period is certain to outlast it.
+            return self.timeout + GRACE_PERIOD
         if now >= deadline:
             return 2 * self._grace_period  # The query only has to report the timeout.
         if self.failover is None and now >= self._grace_until + self.poll_interval:
