@@ -111,7 +111,7 @@ def test_watcher_detects_hang(name):
     run_slowly(name, 0.7, program)
 
 
-@pytest.mark.parametrize(("turn", "timeout"), [(0.03, 0.5), (0.1, 0), (0.1, 0.5)])
+@pytest.mark.parametrize(("turn", "timeout"), [(0.01, 0), (0.03, 0), (0.03, 0.5), (0.1, 0), (0.1, 0.5)])
 def test_polling_detects_hung_handshake(name, turn, timeout):
     """corosync restarts and hangs between two calls, so every call is cancelled during a handshake."""
 
@@ -121,7 +121,7 @@ def test_polling_detects_hung_handshake(name, turn, timeout):
             for fault in (loop.cluster.kill, loop.cluster.up, loop.cluster.pause):
                 loop.faults.append(functools.partial(fault, 1))
                 await loop.backend.sleep(1)
-            for _ in range(4):
+            for _ in range(3):
                 view = await loop.backend.next_view(watcher, timeout, None)
                 if view is not None:
                     break

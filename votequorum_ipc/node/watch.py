@@ -250,9 +250,10 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         if grace_period <= 0:
             return
         # In a slow event loop, a query takes much longer than corosync's silence. A loop that polls needs
-        # that time, but a single cancellation is more likely a shutdown, which must not wait.
+        # that time, but a single cancellation is more likely a shutdown, which must not wait. If the last
+        # view was QUORATE, however, abandoning the query could delay an alarm by a whole interval.
         limit = math.inf
-        if self._views.cancellations == 1:
+        if self._views.cancellations == 1 and self._views.quorate_ring is None:
             limit = grace_period + GRACE_PERIOD
         await shielded(limit, query, grace_period)
 
