@@ -315,8 +315,7 @@ class Follower:
                     elif event.context == self._context:  # Ignore events for cancelled queries.
                         self._resent[type(event)] = event
             except CsError as error:
-                if first_error is None:
-                    first_error = error
+                first_error = first_error or error
             if handle is self._quorum:
                 events = received + events
             else:
