@@ -111,7 +111,9 @@ def test_watcher_detects_hang(name):
     run_slowly(name, 0.7, program)
 
 
-@pytest.mark.parametrize(("turn", "timeout"), [(0.01, 0), (0.03, 0), (0.03, 0.5), (0.1, 0), (0.1, 0.5)])
+@pytest.mark.parametrize(
+    ("turn", "timeout"), [(0.01, 0), (0.03, 0), (0.03, 0.5), (0.1, 0), (0.1, 0.5), (0.7, 0)]
+)
 def test_polling_detects_hung_handshake(name, turn, timeout):
     """corosync restarts and hangs between two calls, so every call is cancelled during a handshake."""
 

@@ -108,7 +108,8 @@ async def wait_for_daemon(
     step = _FIRST_STEP
     owed = None
     while True:
-        for scope in scopes:
+        # One long step can exhaust several scopes. Cancel the one that expired first.
+        for scope in sorted(scopes, key=lambda scope: scope.remaining):
             if scope.remaining < _CLOCK_RESOLUTION:
                 raise _Expired(scope)
             step = min(step, scope.remaining)
