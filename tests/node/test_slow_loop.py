@@ -134,6 +134,25 @@ def test_polling_detects_hung_handshake(name, turn, timeout):
     run_slowly(name, turn, program)
 
 
+def test_abandoned_query_is_not_silence(name):
+    """The first call is cancelled before its handshake, and the second one meets a short hiccup."""
+
+    async def program(loop):
+        async def resume():
+            await loop.backend.sleep(0.6)
+            loop.faults.append(lambda: loop.cluster.resume(1))
+
+        async with watch_quorum(loop.address) as watcher:
+            assert await loop.backend.next_view(watcher, 0, None) is None
+            await loop.backend.sleep(2)
+            loop.faults.append(lambda: loop.cluster.pause(1))
+            await loop.backend.sleep(2 * loop.turn)
+            await loop.backend.gather([resume, lambda: loop.backend.next_view(watcher, 0, None)])
+            assert (await anext(watcher)).quorate
+
+    run_slowly(name, 0.05, program)
+
+
 @pytest.mark.parametrize("turns", [0, 5, 20, 35])
 def test_cancel_while_connecting(name, turns):
     """A program that shuts down must not have to wait until its watcher has connected."""

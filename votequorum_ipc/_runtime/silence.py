@@ -44,6 +44,8 @@ class SilenceScope:
         self.cancelled_caught = False
         self.has_response = False
         """Whether the daemon has responded during the block."""
+        self.has_silence = False
+        """Whether a response was still missing at the end of a step."""
         self.waited = 0.0
         """How long the daemon has kept the block waiting, in seconds."""
         self._seconds = seconds
@@ -127,6 +129,7 @@ async def wait_for_daemon(
             was_silent = bool(owed) and owed is owed_before
             for scope in scopes:
                 scope.waited += elapsed if was_silent else min(elapsed, step)
+                scope.has_silence |= bool(owed)
 
         if not owed:
             break

@@ -44,8 +44,9 @@ class Poller:
         )
         self._connecting: Follower | None = None
         """A follower that has yet to open some of its connections."""
-        self._has_response = False
-        """Whether corosync responded at all to the last query. Closing the connection counts too."""
+        self._has_response = True
+        """Whether corosync responded at all to the last query. Closing the connection counts too. A query
+        that is cancelled before it can tell leaves this unchanged."""
         self._connected = False
         self._connection_error: CsError | None = None
         self._closed = False
@@ -171,7 +172,10 @@ class Poller:
         finally:
             # If we were cancelled while closing dead connections, corosync doesn't owe us a response yet.
             was_closing = was_connected and self._follower.current is None and not scope.waited
-            self._has_response = scope.has_response or was_closing
+            if scope.has_response or was_closing:
+                self._has_response = True
+            elif scope.has_silence:
+                self._has_response = False
             if scope.has_response and not was_connected:
                 self._liveness.on_handshake(started_at)
             self._liveness.excuse(current_time() - started_at - scope.waited)
