@@ -368,7 +368,8 @@ class WatchClaims(StatusClaims):
     ) -> None:
         if self._figures is None or fresh or self._has_dropped:
             self._figures = _Figures.of(status)
-            self._figures.partial = self._has_dropped
+            # If the first view had no status, the watcher already knows the members of that time.
+            self._figures.partial = self._has_dropped or not fresh
             self._has_dropped = False
             return
         for change in gathered:

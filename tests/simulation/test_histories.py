@@ -37,6 +37,7 @@ REGRESSION_SEEDS = {
     556_000_065: "a call was cancelled while it closed a dead connection, and the loss was never reported",
     787_522_781: "the claims missed the changes that a cancelled anext had saved",
     900_104_758: "the claims missed a former member from a first status that a cancelled call had read",
+    938_729_252: "the claims missed a former member from a first view with a pending decision",
 }
 """Seeds that have found a bug in the past."""
 
