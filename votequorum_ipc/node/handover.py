@@ -131,14 +131,14 @@ class Handover:
     def expire(self) -> None:
         """Withhold the latest view, because it is too old to raise an alarm without another query.
 
-        This then has no effect until the next `take` or `reset_expiry`. Otherwise, a task that always pauses
-        for long between its calls, and never waits for a query, would never learn of a fault.
+        This then has no effect until the next `take` or `reset_expiry`. Otherwise, a task that often pauses
+        for long between its calls, and never waits for a query, might never learn of a fault.
         """
         if self._expired is None and self.has_update and self.latest is not None and not self.latest.quorate:
             self._expired = self.latest
 
     def reset_expiry(self) -> None:
-        """Record that a call has found a recent view, so the task does not always pause for long."""
+        """Record that a call has found a recent view, so the task does not keep pausing for long."""
         self._expired = None
 
     def offers(self, origin: Origin) -> bool:

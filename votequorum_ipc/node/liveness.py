@@ -301,6 +301,8 @@ class Liveness:
         self.failover = None
         # Only a handshake can tell a crash from a hang, so the next cancelled call must wait for one.
         self._grace_until = -math.inf
+        # Reconnecting takes many round trips, and the caller keeps its last view until then.
+        self._grace_period = max(self._grace_period, min(_HANDSHAKE_GRACE_PERIOD, self.timeout))
 
     def on_disconnect(self, retry_at: float) -> None:
         """Record that the query has failed, and that the watcher is not connected."""

@@ -69,7 +69,7 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
     detects the same failures as `async for`, within these bounds:
 
     - A call overruns its timeout by at most 50 ms, or by `patience` plus 0.2 s if corosync is hung or slow.
-    - The loop learns of a fault up to three intervals between calls later, or four if they exceed 8 s.
+    - The loop learns of a fault up to three intervals between calls later.
     - A QUORATE view is at most 2.5 s old when it is returned, or `patience` if that is longer.
 
     If other tasks block the event loop, calls take longer, but corosync is not reported as hung.
@@ -96,6 +96,10 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         self._active_loop: Hashable = None
         self._iterating = False
         """Whether a task is waiting for the next view."""
+        self._left_at = math.inf
+        """When the iterating task's last call ended, as a `boottime` value."""
+        self._has_paused = False
+        """Whether that call came more than `_MAX_ALARM_AGE` after the one before."""
         self._is_iterator_cancelled: Callable[[], bool]
         self._wakeup: Event | None = None
         """An event that wakes the iterating task while it is waiting for a notification."""
@@ -193,15 +197,12 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
             if self._iterating:
                 raise Busy("another task is already iterating over this watcher; use current() instead")
             self._views.iterate(task)
-            if boottime() - self._published_at <= _MAX_ALARM_AGE:
-                self._views.reset_expiry()
-            elif not self._poller.is_hung():
-                self._views.expire()
-            # A fresh query is better than an earlier call's view, unless the caller never waits for one, or
-            # the query would only time out again.
-            if self._has_saved_view() and (self._views.cancellations > 1 or self._poller.is_hung()):
-                return self._views.take()
+            self._expire_old_alarm()
             try:
+                # A fresh query is better than an earlier call's view, unless the caller never waits for one,
+                # or the query would only time out again.
+                if self._has_saved_view() and (self._views.cancellations > 1 or self._poller.is_hung()):
+                    return self._views.take()
                 return await self._wait_for_update()
             except (Exception, GeneratorExit, KeyboardInterrupt, SystemExit):
                 raise
@@ -209,6 +210,22 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
                 self._views.cancellations += 1
                 await self._complete_query()
                 raise
+            finally:
+                self._left_at = boottime()
+
+    def _expire_old_alarm(self) -> None:
+        """Withhold an alarm from before an idle period, because the fault is probably over.
+
+        A loop that pauses for long every time gets its alarm. Another query would be just as old by the next
+        call, and would only delay the alarm.
+        """
+        now = boottime()
+        pauses_regularly = self._has_paused
+        self._has_paused = now - self._left_at > _MAX_ALARM_AGE
+        if now - self._published_at <= _MAX_ALARM_AGE:
+            self._views.reset_expiry()
+        elif not pauses_regularly and not self._poller.is_hung():
+            self._views.expire()
 
     async def _wait_for_update(self) -> QuorumView:
         views = self._views

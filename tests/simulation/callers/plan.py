@@ -101,7 +101,25 @@ def plan(seed: int) -> Plan:
         chosen = _with_long_idle_period(chosen, chance)
     if chosen.backend != "blocking" and chance.random() < 0.3:
         chosen = _with_slow_loop(chosen, chance)
+    elif chosen.tasks and chance.random() < 0.25:
+        chosen = _with_long_intervals(chosen, chance)
     return chosen
+
+
+def _with_long_intervals(chosen: Plan, chance: random.Random) -> Plan:
+    """A single task calls rarely. The last fault outlasts several calls, and may follow a restart."""
+    interval = chance.choice([3.0, 9.0, 20.0])
+    *earlier, last = chosen.episodes
+    delay = round(chance.uniform(1, 3) * interval, 3)
+    start = last.start + delay
+    if chance.random() < 0.5:
+        earlier.append(Episode(Fault.CRASH, start - 0.6, start - 0.6, start - 0.3))
+    end = last.end + delay
+    if last.fault is not Fault.HICCUP:
+        end += 6 * interval
+    episodes = (*earlier, Episode(last.fault, start, last.resume + delay, end))
+    tasks = (replace(chosen.tasks[0], interval=interval, idle=()),)
+    return replace(chosen, episodes=episodes, tasks=tasks, end=end + 3 * chosen.token + 7 * interval)
 
 
 def _with_long_idle_period(chosen: Plan, chance: random.Random) -> Plan:

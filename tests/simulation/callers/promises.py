@@ -192,13 +192,23 @@ def _check_result(plan: Plan, result: Result) -> Iterator[str]:
         turns = CONNECT_TURNS if expected.quorate else _RETURN_TURNS
         if expected.since == 0:
             turns = 0  # There is no fault to recover from.
-        applies = expected.since + expected.within + SLACK + turns * plan.turn < returned_at < expected.until
+        due = expected.since + expected.within + SLACK + turns * plan.turn
+        if expected.quorate and expected.since and not result.is_current:
+            due += _alarm_age(plan.tasks[0])
+        applies = due < returned_at < expected.until
         if applies and (view.state is QuorumState.QUORATE) != expected.quorate:
             yield f"at {returned_at:.3f} a call returns {told(view)}, {expected.describe(returned_at)}"
     if result.is_current and view.state is not QuorumState.UNKNOWN:
         for start, end in map(_stopped, plan.episodes):
             if start < result.called_at and returned_at < end:
                 yield f"at {returned_at:.3f} current() returns {told(view)} from a stopped daemon"
+
+
+def _alarm_age(habits: Habits) -> float:
+    """Return how much older an alarm may be because the task calls less often than a loop would poll."""
+    if habits.interval <= _POLL_INTERVAL:
+        return 0
+    return 2 * (habits.interval + _OVERRUN)
 
 
 def _check_alarm(plan: Plan, result: Result) -> Iterator[str]:

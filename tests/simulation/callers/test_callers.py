@@ -29,8 +29,14 @@ IMPATIENT = (
     Habits(timeout=0, interval=0.3, idle=((4.335, 5.627),)),
     Habits(0.01, 1, iterates=False, cancelled=0.3, idle=((17.813, 19.988),), waits_for_first_view=True),
 )
+RESTART = Episode(Fault.CRASH, start=10, resume=10, end=10.3)
+RESTART_AND_HANG = (RESTART, Episode(Fault.HANG, start=10.6, resume=10.6, end=70))
+RESTART_AND_DESERTION = (RESTART, Episode(Fault.DESERTION, start=10.6, resume=10.6, end=70))
+RARE = Habits(timeout=0, interval=9, waits_for_first_view=True)
 
 KNOWN_CALLERS = {
+    "rare-calls": Plan(0, "asyncio", RESTART_AND_HANG, end=75, tasks=(RARE,)),
+    "slow-reconnect": Plan(2, "blocking", RESTART_AND_DESERTION, end=75, tasks=(RARE,), pace=0.004),
     "next_view-1s": Plan(0, "blocking", HANG, end=24, tasks=(Habits(timeout=1),)),
     "wait_for-1s": Plan(0, "wait_for", HANG, end=24, tasks=(Habits(timeout=1),)),
     "next_view-0s": Plan(0, "blocking", DESERTION, end=16, tasks=(POLLING,)),
