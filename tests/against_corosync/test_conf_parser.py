@@ -80,6 +80,13 @@ def test_token_timeout_wraps_at_32_bits(timers: list[str], corosync: RealParser)
     check(content, corosync)
 
 
+@pytest.mark.parametrize("votes", [2**32 - 2, 2**32 - 1])
+def test_sum_of_votes_wraps_at_32_bits(votes: int, corosync: RealParser) -> None:
+    content = edited(2, []).replace(b"quorum_votes: 2", b"quorum_votes: %d" % votes)
+    assert votes in [node.votes for node in parse_corosync_conf(content).cluster.nodes]
+    check(content, corosync)
+
+
 @settings(max_examples=20, derandomize=True)
 @given(files)
 def test_fuzzed_files_are_parsed_like_corosync(corosync: RealParser, content: bytes) -> None:

@@ -92,9 +92,10 @@ class Rules:
         Args:
             tracked: The value that expected_votes_tracking has stored on the node's disk, or 0 if none.
         """
+        nodelist_votes = self.nodelist_votes & MAX_UINT32  # corosync adds the votes in 32 bits.
         if self.expected_votes_tracking:
-            return tracked or self.nodelist_votes
-        return self.expected_votes or self.nodelist_votes
+            return tracked or nodelist_votes
+        return self.expected_votes or nodelist_votes
 
 
 def effective_rules(config: ClusterConfig) -> Rules:
