@@ -337,8 +337,10 @@ async def current_ring_id(votequorum: Votequorum) -> RingId:
 
 def test_full_shared_memory_is_named(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config())
-    # This only affects the mount namespace of the daemon's host.
-    daemon.run(["mount", "-t", "tmpfs", "-o", "size=4k", "tmpfs", "/dev/shm"], check=True)
+    # This only affects the mount namespace of the daemon's host. A chrooted daemon needs a restart.
+    daemon.run(["mount", "-t", "tmpfs", "-o", "size=32m", "tmpfs", "/dev/shm"], check=True)
+    daemon.restart()
+    daemon.run(["cp", "/dev/zero", "/dev/shm/filler", "--sparse=never"], check=False)
     result = votequorum_ipc(daemon, "status")
     assert result.returncode == 1
     assert "/dev/shm has no space left" in result.stderr
