@@ -145,7 +145,10 @@ CELLS = (
         "corosync main",
         Mode.PREFIX,
         DAEMON_TESTS,
-        note="Build and install corosync and libqb, then pass the installation prefix as `COROSYNC=PREFIX`.",
+        note=(
+            "Pass the prefix in which you have installed corosync and libqb as `COROSYNC=PREFIX`. "
+            "libqb must keep its sockets in `/run`, and read its settings from `/etc/libqb`."
+        ),
     ),
     Cell(
         "arm64",
