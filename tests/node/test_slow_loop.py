@@ -134,6 +134,50 @@ def test_polling_detects_hung_handshake(name, turn, timeout):
     run_slowly(name, turn, program)
 
 
+@pytest.mark.parametrize("timeout", [0, 0.5])
+def test_uneven_polling_detects_hang(name, timeout):
+    """The handshake times out just before a long pause, so the next call must confirm the alarm."""
+
+    async def program(loop):
+        async with watch_quorum(loop.address) as watcher:
+            assert (await anext(watcher)).quorate
+            for fault in (loop.cluster.kill, loop.cluster.up, loop.cluster.pause):
+                loop.faults.append(functools.partial(fault, 1))
+                await loop.backend.sleep(1)
+            for interval in (0, 2, 10, 2):
+                await loop.backend.sleep(interval)
+                view = await loop.backend.next_view(watcher, timeout, None)
+                if view is not None:
+                    break
+        assert view is not None
+        assert isinstance(view.error, Timeout)
+
+    run_slowly(name, 0.01, program)
+
+
+@pytest.mark.parametrize("timeout", [0, 0.5])
+def test_old_handshake_timeout_is_not_reported(name, timeout):
+    """corosync recovers during the long pause."""
+
+    async def program(loop):
+        async with watch_quorum(loop.address) as watcher:
+            assert (await anext(watcher)).quorate
+            for fault in (loop.cluster.kill, loop.cluster.up, loop.cluster.pause):
+                loop.faults.append(functools.partial(fault, 1))
+                await loop.backend.sleep(1)
+            for interval in (0, 2):
+                await loop.backend.sleep(interval)
+                assert await loop.backend.next_view(watcher, timeout, None) is None
+            loop.faults.append(lambda: loop.cluster.resume(1))
+            await loop.backend.sleep(15)
+            view = await loop.backend.next_view(watcher, timeout, None)
+            if view is None:
+                view = await anext(watcher)
+        assert view.quorate
+
+    run_slowly(name, 0.01, program)
+
+
 def test_abandoned_query_is_not_silence(name):
     """The first call is cancelled before its handshake, and the second one meets a short hiccup."""
 

@@ -91,6 +91,11 @@ class Poller:
         is_recent = boottime() - self.queried_at <= self._liveness.timeout + self._liveness.poll_interval
         return isinstance(self._connection_error, Timeout) and is_recent
 
+    def resume_handshake(self) -> None:
+        """If the last handshake timed out, let one cancelled call confirm that corosync is still silent."""
+        if isinstance(self._connection_error, Timeout):
+            self._liveness.on_query(current_time() - self._liveness.timeout)
+
     def on_cancel(self) -> float:
         """Return how long the query that is due may delay the cancellation of a call, in seconds."""
         if self._closed:
