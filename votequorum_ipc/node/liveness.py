@@ -38,7 +38,7 @@ GRACE_PERIOD: Final = 0.05
 """How long a query may delay the cancellation of its call, in seconds. A query normally takes about 1 ms."""
 
 _HANDSHAKE_GRACE_PERIOD: Final = 0.2
-"""The grace period for a handshake after an earlier one didn't finish. corosync may be slow, not hung."""
+"""The grace period after a lost connection or an unfinished handshake. corosync may be slow, not hung."""
 
 _PENDING_POLL_INTERVAL: Final = 0.1
 """The polling interval while we wait for a quorum decision. No notification announces the token's return."""

@@ -69,8 +69,8 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
     detects the same failures as `async for`, within these bounds:
 
     - A call overruns its timeout by at most 50 ms, or by `patience` plus 0.2 s if corosync is hung or slow.
-    - The loop learns of a fault up to three intervals between calls later. If it suddenly pauses for more
-      than 8 s, the count starts again.
+    - The loop learns of a fault up to three intervals between calls later. If an interval of more than 8 s
+      follows a shorter one, count from the end of the long one.
     - A QUORATE view is at most 2.5 s old when it is returned, or `patience` if that is longer.
 
     If other tasks block the event loop, calls take longer, but corosync is not reported as hung.
