@@ -139,3 +139,12 @@ def test_timeouts_scale_down_with_totem_timeouts(liveness):
     assert (liveness.timeout, liveness.decision_timeout, liveness.poll_interval) == pytest.approx(
         (0.6, 0.4, 0.3)
     )
+
+
+def test_progress_restarts_the_timeout():
+    """A task cancels every query, so the grace period grows. A hang must still get the whole timeout."""
+    liveness = Liveness(1.5, 1.0, 0)
+    for call in range(30):
+        now = call * 0.25
+        liveness.on_progress(now)
+        assert liveness.on_query(now) == now + 1.5

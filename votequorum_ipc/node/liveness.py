@@ -192,8 +192,8 @@ class Liveness:
             self._hang.has_ended = True
         if self._queried_at is None:
             return
-        # A long grace period must not leave the next attempt with too little of the timeout.
-        if now >= min(self._grace_until, self._queried_at + self.timeout * DECISION_SHARE):
+        self._queried_at = now
+        if now >= self._grace_until:
             self._queried_at = None
             self._grace_period = min(2 * self._grace_period, self.timeout)
 
