@@ -106,6 +106,7 @@ def test_custom_service_guide_is_accurate(shop, capsys):
 
 
 @pytest.mark.thorough
+@pytest.mark.filterwarnings("ignore:Generating overly large repr")  # The first failing case can be very long.
 def test_bug_in_example_service_is_found(shop):
     names = {}
     exec(block(SERVICE_PAGE, "def test_shop"), names)
