@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 
@@ -61,6 +61,14 @@ CASES = {
 }
 
 
+MAX_DETOURS = 20
+"""totem isolates a moving node about half of the time, whatever its timeouts are."""
+
+
+class DetourError(Exception):
+    """corosync has isolated a node on its way to another side, which is not the scenario to be replayed."""
+
+
 @dataclass
 class Replay:
     """A real cluster on which we replay a counterexample."""
@@ -69,15 +77,33 @@ class Replay:
     devices: ExitStack
     sides_only: bool = False
     """Compare which sides are quorate, but not which of their nodes."""
+    waits_for_all: bool = False
     handles: dict[int, Votequorum] = field(default_factory=dict)
+
+    def follow_all(self, steps: list[StoryStep]) -> None:
+        """Perform the steps. Start over only if corosync's memberships are not those of the scenario."""
+        for _ in range(MAX_DETOURS):
+            try:
+                for step in steps:
+                    self.follow(step)
+            except DetourError:
+                self.real.heal()
+                self.real.wait_agreed()
+            else:
+                return
+        pytest.fail("corosync has isolated the moving node every time")
 
     def follow(self, step: StoryStep) -> None:
         """Perform a step on the real cluster, and wait until corosync reaches the predicted state."""
         match step.event:
             case Network(groups):
+                isolations = self._isolations(groups)
                 self.real.partition(*groups)
                 if not any(side.voted_for for side in step.sides):
                     self.real.wait_agreed()
+                # With wait_for_all, a node that has lost quorum doesn't regain it on its new side.
+                if self.waits_for_all and self._isolations(groups) > isolations:
+                    raise DetourError
             case Start(nodeid):
                 self.real[nodeid].start()
                 self.real[nodeid].wait_ready()
@@ -91,6 +117,11 @@ class Replay:
             lambda: self._is_as_predicted(step),
             otherwise=lambda: f"{step.text}: quorate should be {set(step.quorate)}; {self.real.describe()}",
         )
+
+    def _isolations(self, groups: Iterable[Sequence[int]]) -> int:
+        """Return how often the nodes that have peers in `groups` have been alone so far."""
+        nodeids = [nodeid for group in groups if len(group) > 1 for nodeid in group]
+        return sum(self.real[nodeid].log_text().count("Members[1]:") for nodeid in nodeids)
 
     def _is_as_predicted(self, step: StoryStep) -> bool:
         if not isinstance(step.event, Votes):
@@ -160,7 +191,7 @@ def replay(case: Case, start_cluster: StartCluster) -> Iterator[Replay]:
     nodes = tuple(Node(nodeid) for nodeid in case.config.nodeids)
     real = start_cluster(Config(nodes=nodes, quorum=case.quorum, device=device))
     with ExitStack() as stack:
-        yield Replay(real, stack)
+        yield Replay(real, stack, waits_for_all="wait_for_all" in case.quorum)
 
 
 def moves(before: StoryStep, after: StoryStep) -> bool:
@@ -181,7 +212,6 @@ def test_predicted_split_brain_occurs_in_corosync(case: Case, replay: Replay) ->
     if not first.sides:
         replay.real.discard()
         replay.real.partition(*((nodeid,) for nodeid in case.config.nodeids))
-    for step in steps:
-        replay.follow(step)
+    replay.follow_all(steps)
     statuses = replay.real.statuses().values()
     assert len({status.members for status in statuses if status and status.quorate}) == 2
