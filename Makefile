@@ -22,10 +22,10 @@
 #
 # make lowest        a subset of the tests, with the lowest versions that pyproject.toml allows
 # make model-check   the tests marked `thorough`, and 2,000 scenarios of the quorum model against corosync
-# make soak          HISTORIES=10000 simulated histories (50 minutes), then MINUTES=60 of faults on real nodes
-# make system-calls  inject an error into each system call of the client; about ten minutes
-# make staleness     measure how long a failed or partitioned node still reports quorum; about an hour
-# make campaigns     check that fuzzing rediscovers the known findings in corosync; about ten minutes
+# make soak          HISTORIES=10000 simulated histories (about an hour), then MINUTES=60 of faults on real nodes
+# make system-calls  inject an error into each system call of the client; half an hour to an hour
+# make staleness     measure how long a failed or partitioned node still reports quorum; about 40 minutes
+# make campaigns     check that fuzzing rediscovers the known findings in corosync; 10 to 40 minutes
 # make planted-bugs  check that the manual's fuzz tests find the bugs planted in C programs; about half an hour
 # make mutants       mutation testing; MODULES=... SAMPLE=25 SEED=0
 # make compat        the tests on other releases, Pythons and architectures; CELLS="debian-13 ..."
