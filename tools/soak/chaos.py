@@ -47,9 +47,6 @@ On a busy machine, a daemon often takes longer to exit than its clients wait for
 """
 
 MEMBERSHIP_TIMEOUT = 120.0
-DECISION_WAIT = 1.0
-"""How long a watcher waits for a pending quorum decision before it reports that, in seconds."""
-
 CHECK_TIMEOUT = 60.0
 
 
@@ -360,8 +357,6 @@ class Soak:
                 return f"two consecutive QuorumChanged events have quorate={quorate}: {message}"
             quorate = change[1]
         nodelists = [["nodelist", connected[1]], *[event for event in events if event[0] == "nodelist"]]
-        # A watcher reports a membership together with its quorum decision, so the last one may be missing.
-        message = message | {"until": message["until"] - DECISION_WAIT}
         reasons = []
         for run in self._logs[nodeid].runs:
             reason = _nodelist_mismatch(run, nodelists, message)

@@ -168,7 +168,11 @@ class Client:
                     for change in view.changes:
                         self._record_change(history, change, view)
             finally:
-                # Changes that are not in any view yet are part of the history.
+                # A cancelled call may complete one more view, and later changes are not in any view yet.
+                if watcher._views.has_update:
+                    view = watcher._views.take()
+                    for change in view.changes:
+                        self._record_change(history, change, view)
                 with contextlib.suppress(CsError):
                     if watcher._poller._follower.current is not None:
                         watcher._poller._follower.current.drain()
