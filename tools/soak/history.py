@@ -181,7 +181,8 @@ def _mismatch_from(
 ) -> str | None:
     index = start
     for event in rest:
-        while index < len(logged) and logged[index].event != event:
+        first = index
+        while index < len(logged) and not _matches(event, logged[first : index + 1]):
             if logged[index].certain:
                 return f"from {start}: {event} instead of {logged[index].event}"
             index += 1
@@ -190,3 +191,19 @@ def _mismatch_from(
         index += 1
     missing = [one.event for one in logged[index:] if one.certain and one.at < until - MARGIN]
     return f"from {start}: {missing} are missing at the end" if len(missing) > int(lost) else None
+
+
+def _matches(event: list[Any], logged: Sequence[Logged]) -> bool:
+    """Return whether `event` is the last logged event. The others were not received.
+
+    votequorum may never announce a ring whose synchronization was interrupted. A watcher then adds that
+    ring's joined and left nodes to the next one, so that a node that has briefly left is not overlooked.
+    """
+    last = logged[-1].event
+    if event == last:
+        return True
+    if event[0] != "nodelist":
+        return False
+    joined = {node for one in logged for node in one.event[3]}
+    left = {node for one in logged for node in one.event[4]}
+    return event == [*last[:3], sorted(joined), sorted(left)]

@@ -75,6 +75,19 @@ def test_checker_allows_duplicate_of_initial_event() -> None:
     assert find_mismatch(events(2, 4), LOG, until=6, lost=False, starts_early=True)
 
 
+@pytest.mark.parametrize(
+    ("certain", "left", "is_right"), [(False, [3], True), (False, [2], False), (True, [3], False)]
+)
+def test_interrupted_ring_may_be_merged(certain: bool, left: list[int], is_right: bool) -> None:
+    log = [
+        Logged(0.0, ["nodelist", "1.1", [1, 2, 3], [], []], certain=True),
+        Logged(1.0, ["nodelist", "1.5", [1, 2], [], [3]], certain=certain),
+        Logged(2.0, ["nodelist", "1.9", [1, 2, 3], [3], []], certain=True),
+    ]
+    history = [log[0].event, ["nodelist", "1.9", [1, 2, 3], [3], left]]
+    assert (find_mismatch(history, log, until=3, lost=False) is None) == is_right
+
+
 def test_quorum_is_unknown_if_log_is_ambiguous() -> None:
     """Between two identical quorum lines, a membership may or may not have been quorate."""
     run = Run()
