@@ -125,13 +125,15 @@ def test_exporter_reconnects_after_upgrade(tmp_path: Path) -> None:
 def test_supervisor_keeps_working_after_package_upgrade(tmp_path: Path) -> None:
     """If `run` is killed, its supervisor notifies the other nodes that the command has stopped."""
     run = ["-m", "votequorum_ipc", "run", "--lock", "web", "--stop-within", "1"]
+    # `run` logs the start before its supervisor exists, so wait for the command itself.
+    command = ["sh", "-c", "echo ready; exec sleep 1000"]
     with simulated_cluster_in_thread(nodes=3) as cluster:
         shorten_timeouts(cluster)
         with (
-            upgraded(tmp_path, *run, "--address", cluster.address(1), "sleep", "1000") as program,
+            upgraded(tmp_path, *run, "--address", cluster.address(1), *command) as program,
             Cpg.initialize(address=cluster.address(2)) as observer,
         ):
-            program.says("starts: ")
+            program.says("ready\n")
             observer.join("votequorum-ipc:web")
             program.upgrade()
             program.process.kill()
