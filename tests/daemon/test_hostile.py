@@ -7,6 +7,7 @@ and must release all of the malicious client's resources.
 from __future__ import annotations
 
 import fcntl
+import gc
 import os
 import shutil
 import socket
@@ -516,8 +517,10 @@ async def test_invalid_requests_do_not_grow_server_memory(cluster: SimulatedClus
         tracemalloc.start()
         try:
             await send(connection, range(rounds))
+            gc.collect()
             before, _ = tracemalloc.get_traced_memory()
             await send(connection, range(rounds, 2 * rounds))
+            gc.collect()
             after, _ = tracemalloc.get_traced_memory()
         finally:
             tracemalloc.stop()
