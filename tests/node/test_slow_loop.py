@@ -54,6 +54,11 @@ class Loop:
 
         await self.backend.gather([run_program, block])
 
+    async def restart_and_hang(self):
+        for fault in (self.cluster.kill, self.cluster.up, self.cluster.pause):
+            self.faults.append(functools.partial(fault, 1))
+            await self.backend.sleep(1)
+
 
 def run_slowly(name, turn, program, **options):
     async def main(clock):
@@ -120,9 +125,7 @@ def test_polling_detects_hung_handshake(name, turn, timeout):
     async def program(loop):
         async with watch_quorum(loop.address) as watcher:
             assert (await anext(watcher)).quorate
-            for fault in (loop.cluster.kill, loop.cluster.up, loop.cluster.pause):
-                loop.faults.append(functools.partial(fault, 1))
-                await loop.backend.sleep(1)
+            await loop.restart_and_hang()
             for _ in range(3):
                 view = await loop.backend.next_view(watcher, timeout, None)
                 if view is not None:
@@ -141,9 +144,7 @@ def test_uneven_polling_detects_hang(name, timeout):
     async def program(loop):
         async with watch_quorum(loop.address) as watcher:
             assert (await anext(watcher)).quorate
-            for fault in (loop.cluster.kill, loop.cluster.up, loop.cluster.pause):
-                loop.faults.append(functools.partial(fault, 1))
-                await loop.backend.sleep(1)
+            await loop.restart_and_hang()
             for interval in (0, 2, 10, 2):
                 await loop.backend.sleep(interval)
                 view = await loop.backend.next_view(watcher, timeout, None)
@@ -162,9 +163,7 @@ def test_old_handshake_timeout_is_not_reported(name, timeout):
     async def program(loop):
         async with watch_quorum(loop.address) as watcher:
             assert (await anext(watcher)).quorate
-            for fault in (loop.cluster.kill, loop.cluster.up, loop.cluster.pause):
-                loop.faults.append(functools.partial(fault, 1))
-                await loop.backend.sleep(1)
+            await loop.restart_and_hang()
             for interval in (0, 2):
                 await loop.backend.sleep(interval)
                 assert await loop.backend.next_view(watcher, timeout, None) is None
