@@ -57,9 +57,12 @@ class Observer:
         self._votequorum = votequorum
 
     def clear(self) -> None:
-        """Discard all observations."""
+        """Discard all observations except for the last response, with which later ones are compared.
+
+        If this process stalls, the next response may already show the effect of a partition.
+        """
         self.notifications.clear()
-        self.responses.clear()
+        del self.responses[:-1]
 
     async def listen(self) -> None:
         """Record notifications until cancelled."""
