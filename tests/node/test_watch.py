@@ -145,6 +145,23 @@ async def test_state_is_unknown_while_daemon_restarts(
                 assert (changed.changes[0], changed.state) == (ExpectedVotesChanged(6), QUORATE)
 
 
+@pytest.mark.parametrize("transport", ["shm", "socket"])
+async def test_close_removes_files_of_dead_daemon(
+    start_daemon: StartDaemon, transport: Literal["shm", "socket"]
+) -> None:
+    """This includes the connection to the statistics, which is idle while corosync is down."""
+    daemon = start_daemon(Config(nodes=FIVE_VOTES, transport=transport))
+    with daemon.namespace():
+        async with watch_quorum(patience=DEADLINE) as watcher:
+            await until(watcher, lambda view: bool(view.state))
+            # The watcher has closed a connection on which it read corosync's version.
+            await eventually_async(lambda: len(daemon.connections()) == 4)
+            daemon.kill()
+            await until(watcher, lambda view: view.state is UNKNOWN)
+            assert len(daemon.connections()) <= 1
+    assert daemon.connections() == []
+
+
 async def test_queued_changes_are_kept_if_daemon_dies(
     start_daemon: StartDaemon,
 ) -> None:

@@ -10,7 +10,8 @@ cluster is healed, the clients close their connections, and the following invari
 - Each tracker received exactly the events that its daemon logged while it was connected, in the same order.
   The same applies to the changes that `watch_quorum` reported.
 - No response or event reported quorum for a node with too few votes.
-- The clients have removed the files that dead daemons left in /dev/shm.
+- The clients have removed the files that killed daemons left in /dev/shm, except for one idle connection.
+- No daemon has exited by itself, except because of a known bug in corosync.
 
 Modules:
 

@@ -7,7 +7,6 @@ compared with the daemons' logs. The seed determines the faults, but not the tim
 
 from __future__ import annotations
 
-import contextlib
 import json
 import os
 import random
@@ -38,12 +37,26 @@ TOKEN_TIMEOUT = 2000
 With the 800 ms that other tests use, nodes on an overloaded machine can take minutes to form a membership.
 """
 
-FILES_REMOVED = "dead daemons whose files were removed"
-FILES_REMAINED = "dead daemons whose files remained"
+FILES_REMOVED = "killed daemons whose files were removed"
+FILES_REMAINED = "killed daemons whose files remained"
+IDLE_CONNECTIONS = 1
+"""How many connections to a killed daemon may keep their files.
+
+A watcher doesn't use its connection to the statistics while corosync is down. It closes that connection, and
+removes the files, when it reconnects or is closed.
+"""
+
 MIN_DEAD_DAEMONS = 10
 """Minimum sample size for the cleanup check.
 
 On a busy machine, a daemon often takes longer to exit than its clients wait for it.
+"""
+
+KNOWN_ABORT = "message_handler_req_exec_votequorum_nodeinfo: Assertion `sender_node != NULL' failed"
+"""corosync 3.1.7 rarely aborts with this message just after it has started, if another node has a device.
+
+A message from that node causes it, so the clients are not at fault. The report counts these aborts. If a
+daemon exits by itself for any other reason, that is a violation.
 """
 
 MEMBERSHIP_TIMEOUT = 120.0
@@ -125,6 +138,8 @@ class Soak:
         self._pending: list[tuple[int, dict[str, Any]]] = []
         self._clients_started = 0
         self._client_was_killed = False
+        self._killed: list[Daemon] = []
+        self._stopped: list[Daemon] = []
         for node in nodes:
             self._start_client(node)
 
@@ -161,7 +176,7 @@ class Soak:
         checked = self.report.checked
         dead = checked[FILES_REMAINED] + checked[FILES_REMOVED]
         if dead >= MIN_DEAD_DAEMONS and checked[FILES_REMAINED] > checked[FILES_REMOVED]:
-            self._add_violation("the clients did not remove the files of most dead daemons")
+            self._add_violation("the clients did not remove the files of most killed daemons")
 
     def _random_sleep(self, minimum: float, maximum: float) -> None:
         time.sleep(self._random.uniform(minimum, maximum))
@@ -207,12 +222,14 @@ class Soak:
         if node.alive:
             self._count("daemons killed")
             node.kill()
+            self._killed.append(node)
 
     def _stop(self) -> None:
         node = self._any_node()
         if node.alive:
             self._count("daemons stopped")
             node.stop()
+            self._stopped.append(node)
 
     def _kill_client(self) -> None:
         self._count("clients killed")
@@ -229,13 +246,36 @@ class Soak:
     # --- healing ---
 
     def _heal(self) -> None:
-        stopped = [node for node in self.cluster if not node.alive]
-        self._check_leftovers()
+        if not self._client_was_killed:
+            for node in self._killed:
+                self._check_leftovers(node)
         self.cluster.heal()
-        for node in stopped:
-            node.start()
-            self._pids[node.nodeid].append(node.pid)
-        eventually(self._agreed, within=MEMBERSHIP_TIMEOUT, otherwise=self.cluster.describe)
+        for node in [*self._killed, *self._stopped]:
+            self._start(node)
+        self._killed.clear()
+        self._stopped.clear()
+
+        def recovered() -> bool:
+            self._restart_crashed()
+            return self._agreed()
+
+        eventually(recovered, within=MEMBERSHIP_TIMEOUT, otherwise=self.cluster.describe)
+
+    def _start(self, node: Daemon) -> None:
+        node.start()
+        self._pids[node.nodeid].append(node.pid)
+
+    def _restart_crashed(self) -> None:
+        """Record and restart the daemons that have exited by themselves."""
+        for node in self.cluster:
+            if node.alive:
+                continue
+            tail = node.log_tail(lines=3)
+            if KNOWN_ABORT in tail:
+                self._count("daemons that aborted because of a bug in corosync")
+            else:
+                self._add_violation(f"node {node.nodeid} exited by itself{tail}")
+            self._start(node)
 
     def _agreed(self) -> bool:
         """Return whether all nodes are in the same membership.
@@ -246,20 +286,18 @@ class Soak:
         rings = {status.ring_id if status else None for status in statuses}
         return len(rings) == 1 and all(status and status.members == (1, 2, 3) for status in statuses)
 
-    def _check_leftovers(self) -> None:
-        """Count the dead daemons whose files remain in /dev/shm. Skip rounds in which a client was killed.
+    def _check_leftovers(self, node: Daemon) -> None:
+        """Count whether the client has removed the files that a killed daemon left in /dev/shm.
 
         Occasional leftovers are expected. Like libqb, a client skips the cleanup if the daemon's process
         still exists after 30 ms, and it only learns the file names when the handshake completes.
         """
-        for node in self.cluster:
-            pid = self._pids[node.nodeid][-1]
-            if node.alive or self._client_was_killed:
-                continue
-            with contextlib.suppress(DeadlineError):
-                eventually(lambda: not list(Path("/dev/shm").glob(f"qb-{pid}-*")), within=5)  # noqa: B023
-            left = list(Path("/dev/shm").glob(f"qb-{pid}-*"))
-            self.report.checked[FILES_REMAINED if left else FILES_REMOVED] += 1
+        try:
+            eventually(lambda: len(node.connections()) <= IDLE_CONNECTIONS, within=5)
+        except DeadlineError:
+            self.report.checked[FILES_REMAINED] += 1
+        else:
+            self.report.checked[FILES_REMOVED] += 1
 
     # --- checks ---
 
