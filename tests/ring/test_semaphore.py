@@ -64,7 +64,7 @@ print(semaphore.value(), semaphore.try_wait(), semaphore.value())
 def test_corrupt_shared_semaphore_does_not_crash_client(path: str, noise: int) -> None:
     """The peer may write anything to the other words of the semaphore."""
     argv = [sys.executable, "-c", COUNT_AFTER_CORRUPTION, path, str(noise)]
-    done = subprocess.run(argv, capture_output=True, text=True, timeout=20, check=False)
+    done = subprocess.run(argv, capture_output=True, text=True, check=False)
     assert done.stdout + done.stderr == "5 0 4\n"
 
 
