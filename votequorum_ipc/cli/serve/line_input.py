@@ -88,7 +88,11 @@ def open_line_input(complete: Completer) -> Iterator[LineInput]:
     terminal_settings = termios.tcgetattr(sys.stdin)
     readline.set_completer(completer)
     readline.set_completer_delims(" ,:")
-    readline.parse_and_bind("tab: complete")
+    # Some Pythons use libedit, which has its own syntax. `readline.backend` requires Python 3.13.
+    if "libedit" in (readline.__doc__ or ""):
+        readline.parse_and_bind("bind ^I rl_complete")
+    else:
+        readline.parse_and_bind("tab: complete")
     # History is optional: in a container, the user may have no home directory.
     with contextlib.suppress(OSError, RuntimeError):
         readline.read_history_file(_history_path())
