@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import contextlib
 import importlib
-import runpy
+import importlib.machinery
+import importlib.util
 import sys
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager
@@ -140,6 +141,28 @@ def find_target(name: str) -> Target:
     return targets[name]
 
 
+def _run_file(path: Path) -> dict[str, Any]:
+    """Run a file as a module that is named after it, and return its globals.
+
+    `runpy.run_path` gives the module no loader, and Python 3.15 warns about that when it formats a traceback.
+    """
+    loader = importlib.machinery.SourceFileLoader(path.stem, str(path))
+    spec = importlib.util.spec_from_loader(path.stem, loader)
+    assert spec is not None
+    module = importlib.util.module_from_spec(spec)
+    # Dataclasses look their module up by name. Afterwards, the name may belong to another module.
+    previous = sys.modules.get(spec.name)
+    sys.modules[spec.name] = module
+    try:
+        loader.exec_module(module)
+    finally:
+        if previous is None:
+            del sys.modules[spec.name]
+        else:
+            sys.modules[spec.name] = previous
+    return dict(vars(module))
+
+
 def load_target(path: Path) -> Target:
     """Load the target that a file defines, and name it after the file. Raise `NoTarget` on failure."""
     if not path.is_file():
@@ -147,7 +170,7 @@ def load_target(path: Path) -> Target:
     directory = str(path.resolve().parent)
     if directory not in sys.path:
         sys.path.insert(0, directory)
-    names = runpy.run_path(str(path), run_name=path.stem)
+    names = _run_file(path)
     if targets := names.get("TARGETS"):
         target: Target = targets[0]
         return target
