@@ -112,7 +112,14 @@ class Cell:
 CELLS = (
     Cell("debian-12", "Debian 12", Mode.CLONE, ALL_TESTS),
     Cell("user", "Debian 12", Mode.CLONE, ALL_TESTS, user=User.ORDINARY),
-    Cell("confined", "Debian 12", Mode.CLONE, ALL_TESTS, user=User.CONFINED_ROOT),
+    Cell(
+        "confined",
+        "Debian 12",
+        Mode.CLONE,
+        ALL_TESTS,
+        user=User.CONFINED_ROOT,
+        note="The tests that start a real corosync need namespaces, and are skipped.",
+    ),
     Cell("conda-3.12", "Debian 12, conda-forge Python", Mode.CLONE, ALL_TESTS, conda_python="3.12"),
     Cell(
         "conda-3.14",
