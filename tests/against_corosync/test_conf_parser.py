@@ -19,9 +19,10 @@ from votequorum_ipc.cluster.corosync_conf import CorosyncConf, parse_corosync_co
 from votequorum_ipc.types import NodeInfo
 
 from .edited_files import EDITS, FILES, SAVED_AS, edited
-from .real_parser import RealParser, real_parser
+from .real_parser import ADDRESSES, NAMES, RealParser, real_parser
 
 UNRESOLVED = re.compile(r"failed to parse node address '[a-zA-Z][\w-]*'")
+DUPLICATE_NODEID = re.compile(r"Nodeid \d+ appears twice")
 REFERENCE = (3, 1, 7)
 FIGURES = ("node_expected_votes", "quorum", "flags")
 
@@ -87,6 +88,19 @@ def test_sum_of_votes_wraps_at_32_bits(votes: int, corosync: RealParser) -> None
     check(content, corosync)
 
 
+def test_several_duplicate_nodeids(corosync: RealParser) -> None:
+    content = edited(0, [("repeat a section", 11, 1)] * 2)
+    assert "appears twice" in corosync.read(content).refusal
+    check(content, corosync)
+
+
+def test_host_has_no_listed_address(corosync: RealParser) -> None:
+    """corosync rejects the file here, but would accept it on one of the listed nodes."""
+    content = edited(0, []).replace(b"10.77.0.", b"10.78.0.")
+    assert "No valid name found" in corosync.read(content).refusal
+    check(content, corosync)
+
+
 @settings(max_examples=20, derandomize=True)
 @given(files)
 def test_fuzzed_files_are_parsed_like_corosync(corosync: RealParser, content: bytes) -> None:
@@ -126,6 +140,10 @@ def same_error(reason: str, log: str) -> bool:
     # way as the log.
     said, ours = log.replace("bindnet", "node"), reason.replace("bindnet", "node")
     ours = ours.encode(errors="surrogateescape").decode(errors="replace")
+    # corosync sorts the nodes' positions as strings. If several ids are duplicated among more than ten
+    # nodes, it may therefore report a different one.
+    if DUPLICATE_NODEID.search(ours) and DUPLICATE_NODEID.search(said):
+        return True
     # Some files disable or redirect the log.
     return ours in said or "error" not in said or UNRESOLVED.search(said) is not None
 
@@ -146,10 +164,18 @@ def read(content: bytes) -> CorosyncConf | ConfigurationError:
 def depends_on_the_machine(refusal: str, conf: CorosyncConf) -> bool:
     """Return whether the file might work on another machine, and our parser reports this."""
     left_out = " ".join(conf.not_looked_at)
+    if "No valid name found" in refusal and not lists_this_host(conf):
+        return "addresses are configured on an interface" in left_out
     of_this_node = {part for warning in conf.warnings for part in re.split("[:;] ", warning)}
     return any(reason in refusal for reason in of_this_node) or any(
         reason in refusal and what in left_out for reason, what in HOST_DEPENDENT_ERRORS.items()
     )
+
+
+def lists_this_host(conf: CorosyncConf) -> bool:
+    """Return whether a node may have an address of corosync's host. A node without an address may."""
+    local = {"", *ADDRESSES, *NAMES}
+    return any(not node.addresses or node.addresses[0] in local for node in conf.cluster.nodes)
 
 
 def figures(conf: CorosyncConf, nodeid: int) -> tuple[int, int, int]:
