@@ -12,9 +12,11 @@ import trio
 
 from harness.backends import all_backends
 from harness.waiting import DEADLINE, eventually
+from tests.ipc.programs import in_child
 from tests.simulation.history import slow_daemons
 from tests.support import assert_no_leaks
 from votequorum_ipc import (
+    BadHandle,
     BeingDecided,
     Cmap,
     Connected,
@@ -377,6 +379,46 @@ def test_blocking_api_can_poll_with_zero_timeout(threaded_cluster):
         assert watcher.next_view().quorate
         threaded_cluster.partition({1}, {2, 3})
         eventually(has_lost_quorum)
+
+
+@pytest.mark.parametrize("timeout", [0, 0.01])
+def test_blocking_poll_in_forked_child(shm_daemon, timeout):
+    """The child must not keep its parent's last view."""
+
+    def child():
+        with pytest.raises(BadHandle, match="parent process"):
+            watcher.next_view(timeout=timeout)
+
+    with blocking.watch_quorum() as watcher:
+        assert watcher.next_view().quorate
+        in_child(child)
+        assert watcher.current().quorate
+
+
+def test_asyncio_poll_in_forked_child(shm_daemon):
+    async def poll(timeout):
+        async with asyncio.timeout(timeout):
+            return await anext(watcher)
+
+    def child():
+        with pytest.raises(BadHandle, match="parent process"):
+            asyncio.run(poll(0))
+
+    watcher = watch_quorum()
+    try:
+        assert asyncio.run(poll(DEADLINE)).quorate
+        in_child(child)
+    finally:
+        asyncio.run(watcher.aclose())
+
+
+async def test_trio_poll_in_other_thread(watcher):
+    async def poll():
+        with pytest.raises(BadHandle, match="another thread"), trio.move_on_after(0):
+            await anext(watcher)
+
+    await trio.to_thread.run_sync(trio.run, poll)
+    assert (await watcher.current()).quorate
 
 
 def test_timeout_error_says_corosync_did_not_respond(threaded_cluster):

@@ -97,8 +97,8 @@ class QuorumWatcher(Iterator[QuorumView]):
         """Query the daemon, connecting first if necessary, and return the current view.
 
         Concurrent callers can share a query, but the result always comes from a query that started after you
-        called this method. Each query is limited to `patience` seconds (see `watch_quorum`). If an earlier
-        query is still running, it has to finish first, so this method can take up to twice as long.
+        called this method. Each query is limited to `patience` seconds (see `watch_quorum`). If corosync has
+        yet to respond to an earlier query, this method can take up to twice as long.
 
         Raises:
             Timeout: If the call takes longer than `timeout` seconds, including any wait for other threads. A

@@ -60,6 +60,11 @@ class Poller:
         return follower.failover
 
     @property
+    def is_closed(self) -> bool:
+        """Whether `aclose` has been called."""
+        return self._closed
+
+    @property
     def is_retrying(self) -> bool:
         """Whether the last query produced nothing to report."""
         return self._liveness.is_retrying

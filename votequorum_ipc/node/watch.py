@@ -131,8 +131,8 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         """Query the daemon, connecting first if necessary, and return the current view.
 
         Concurrent callers share a query, but your result always comes from a query that started after you
-        called this method. Each query is limited by the timeout that you passed to `watch_quorum`. If an
-        earlier query is still running, it has to finish first, so the call can take up to twice that long.
+        called this method. Each query is limited by the timeout that you passed to `watch_quorum`. If
+        corosync has yet to respond to an earlier query, the call can take up to twice that long.
 
         Raises:
             BadHandle: If the watcher is closed.
@@ -261,8 +261,13 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         """If a query is due when a call is cancelled, run it for the grace period and keep its view."""
 
         async def query(grace_period: float) -> None:
-            with contextlib.suppress(BadHandle), move_on_after_silence(grace_period):
-                await self._queries.run(self._refresh, after=self._queries.started)
+            try:
+                with move_on_after_silence(grace_period):
+                    await self._queries.run(self._refresh, after=self._queries.started)
+            except BadHandle:
+                # In a forked child or the wrong thread, a loop that polls would never get an error otherwise.
+                if not self._poller.is_closed:
+                    raise
 
         if self._has_saved_view() or not (self._has_unseen_view() or self._poller.is_due()):
             return
