@@ -152,10 +152,14 @@ def _run_file(path: Path) -> dict[str, Any]:
     module = importlib.util.module_from_spec(spec)
     # Dataclasses look their module up by name. Afterwards, the name may belong to another module.
     previous = sys.modules.get(spec.name)
+    program = sys.argv[0]
     sys.modules[spec.name] = module
+    sys.argv[0] = str(path)
     try:
-        loader.exec_module(module)
+        # `exec_module` would cache the bytecode, and miss an edit that keeps the file's size and mtime.
+        exec(loader.source_to_code(path.read_bytes(), str(path)), vars(module))
     finally:
+        sys.argv[0] = program
         if previous is None:
             del sys.modules[spec.name]
         else:

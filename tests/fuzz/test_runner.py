@@ -26,7 +26,7 @@ from fuzz.failures import replay
 from fuzz.known import FILE, signature
 from fuzz.runner import Report, fuzz, run_examples
 from fuzz.simulator import simulator_process
-from fuzz.target import Target
+from fuzz.target import Target, load_target
 from fuzz.targets.corosync import Corosync
 from fuzz.targets.together import Together, TwoClients
 from votequorum_ipc.strategies.steps import Connect, Send
@@ -543,6 +543,25 @@ def test_fuzz_target_can_be_loaded_from_file(tmp_path: Path) -> None:
     assert path.read_text().endswith("CASE = Number(value=1000)\n")
     again = run(*arguments, "--replay", path.stem)
     assert again.exit_code == 1, again.output
+
+
+def test_edited_target_is_read_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Python would reuse cached bytecode, because the file keeps its size and modification time."""
+    monkeypatch.setattr(sys, "dont_write_bytecode", False)
+    own = tmp_path / "edited.py"
+    for limit, exit_code in [("99999", 0), ("-1000", 1)]:
+        own.write_text(OWN_TARGET.replace("< 1000", f"< {limit}"))
+        os.utime(own, (1e9, 1e9))
+        result = run(str(own), "--corpus", str(tmp_path), "--minutes", str(SHORT_LIMIT))
+        assert result.exit_code == exit_code, result.output
+
+
+def test_target_finds_itself_in_argv(tmp_path: Path) -> None:
+    own = tmp_path / "script.py"
+    own.write_text(f"{OWN_TARGET}\nimport sys\nassert sys.argv[0] == __file__\n")
+    before = list(sys.argv)
+    assert load_target(own).name == "script"
+    assert sys.argv == before
 
 
 def test_target_must_define_check_function(tmp_path: Path) -> None:
