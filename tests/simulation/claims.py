@@ -23,7 +23,8 @@ For the changes between two consecutive views from one watcher:
 For queries to a daemon that is down or hung:
 
 8. UNKNOWN is reported within `patience`, or within twice that time if the watcher was waiting for an
-    announcement. `current()` never takes longer than `patience`. Clock jumps don't count toward these limits.
+    announcement. `current()` takes at most `patience`, or twice that time if a hung daemon announces a reload
+    during the call. Clock jumps don't count toward these limits.
 9. Once the cluster has settled, the state is known, and `async for` has reported it.
 
 For quorum devices:
@@ -258,7 +259,11 @@ class WatchClaims(StatusClaims):
             self._judge_state(view, view.status)
         if self.program.kind is Kind.SAMPLE:
             taken = self.world.now - question.at - jumped
-            if taken > self.program.patience + SLACK:
+            limit = self.program.patience
+            if self.node in self.world.hangs and self.world.reloaded_at >= question.at:
+                # The notification ends the wait for an earlier query's response, and a new query begins.
+                limit *= 2
+            if taken > limit + SLACK:
                 self.violate(f"current() took {taken:.3f} s")
         self._judge_changes(view, facts, question)
 

@@ -6,7 +6,8 @@ the events that each node announces, using a tracker that is connected directly 
 goes through the code under test.
 
 A hung daemon doesn't accept connections, read requests or send anything. The cluster continues without
-waiting for it. When the daemon resumes, it sends everything that was announced in the meantime.
+waiting for it. When the daemon resumes, it sends everything that was announced in the meantime. The only
+exception is a reload: cmap announces it immediately, like a daemon that runs for an instant and hangs again.
 """
 
 from __future__ import annotations
@@ -283,6 +284,8 @@ class World(SimulatedCluster):
         """When each node's daemon went down or began to hang."""
         self.hung_for: dict[int, float] = dict.fromkeys(plan.config.nodeids, 0.0)
         """The total seconds that each node's daemon has hung."""
+        self.reloaded_at = -math.inf
+        """The time of the last reload."""
         self.rings = dict.fromkeys(plan.config.nodeids, 0)
         """The number of rings that each node has formed."""
         self.sync_timeout = _longest_sync(plan)
@@ -483,6 +486,7 @@ class World(SimulatedCluster):
         with contextlib.suppress(ConfigurationError):
             effective_rules(config)  # nodes must be able to start with it later
             self.reload(config)
+            self.reloaded_at = self.now
 
 
 def _longest_sync(plan: Plan) -> float:
