@@ -167,6 +167,9 @@ class Soak:
 
     def stop(self) -> None:
         """Stop the clients, and check their final reports."""
+        for node in self.cluster:
+            if not node.alive and node not in [*self._killed, *self._stopped]:
+                self._record_crash(node)
         for client in self._clients.values():
             client.stop()
         self._read_reports()
@@ -268,14 +271,16 @@ class Soak:
     def _restart_crashed(self) -> None:
         """Record and restart the daemons that have exited by themselves."""
         for node in self.cluster:
-            if node.alive:
-                continue
-            tail = node.log_tail(lines=3)
-            if KNOWN_ABORT in tail:
-                self._count("daemons that aborted because of a bug in corosync")
-            else:
-                self._add_violation(f"node {node.nodeid} exited by itself{tail}")
-            self._start(node)
+            if not node.alive:
+                self._record_crash(node)
+                self._start(node)
+
+    def _record_crash(self, node: Daemon) -> None:
+        tail = node.log_tail(lines=3)
+        if KNOWN_ABORT in tail:
+            self._count("daemons that aborted because of a bug in corosync")
+        else:
+            self._add_violation(f"node {node.nodeid} exited by itself{tail}")
 
     def _agreed(self) -> bool:
         """Return whether all nodes are in the same membership.
