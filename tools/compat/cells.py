@@ -153,8 +153,8 @@ CELLS = (
         Mode.PREFIX,
         DAEMON_TESTS,
         note=(
-            "Pass the prefix in which you have installed corosync and libqb as `COROSYNC=PREFIX`. "
-            "libqb must keep its sockets in `/run`, and read its settings from `/etc/libqb`."
+            "To test this, install corosync and libqb in a prefix, and pass `COROSYNC=PREFIX` to "
+            "`make compat`. libqb must keep its sockets in `/run`, and read its settings from `/etc/libqb`."
         ),
     ),
     Cell(
@@ -179,7 +179,7 @@ CELLS = (
     ),
     Cell(
         "i386",
-        "Debian 12, i386",
+        "Debian 12, i386 (unsupported)",
         Mode.REFUSAL,
         PLATFORM_TESTS,
         "bookworm",
