@@ -549,10 +549,10 @@ def test_edited_target_is_read_again(tmp_path: Path, monkeypatch: pytest.MonkeyP
     """Python would reuse cached bytecode, because the file keeps its size and modification time."""
     monkeypatch.setattr(sys, "dont_write_bytecode", False)
     own = tmp_path / "edited.py"
-    for limit, exit_code in [("99999", 0), ("-1000", 1)]:
+    for limit, minutes, exit_code in [("99999", SHORT_LIMIT, 0), ("-1000", 1, 1)]:
         own.write_text(OWN_TARGET.replace("< 1000", f"< {limit}"))
         os.utime(own, (1e9, 1e9))
-        result = run(str(own), "--corpus", str(tmp_path), "--minutes", str(SHORT_LIMIT))
+        result = run(str(own), "--corpus", str(tmp_path), "--minutes", str(minutes))
         assert result.exit_code == exit_code, result.output
 
 
