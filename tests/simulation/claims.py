@@ -18,7 +18,7 @@ For the changes between two consecutive views from one watcher:
    a view that has dropped changes, they are a suffix.
 5. The expected votes go through every announced value, in order.
 6. Applying the changes in order to the first status gives the second status. No change is a no-op.
-7. `Connected` and `Lost` alternate.
+7. `Connected` and `Lost` alternate. If the program cancels calls, they may be among the dropped changes.
 
 For queries to a daemon that is down or hung:
 
@@ -291,6 +291,8 @@ class WatchClaims(StatusClaims):
     # --- changes ---
 
     def _judge_changes(self, view: QuorumView, facts: list[Fact], question: Question) -> None:
+        if view.dropped and self.program.cancels:
+            self._resume_after_gap(view.changes)
         gathered: list[Change] = []
         fresh = False
         for change in view.changes:
@@ -305,6 +307,20 @@ class WatchClaims(StatusClaims):
                 gathered.append(change)
         if self._connected:
             self._judge_run(view, gathered, facts, fresh, question)
+
+    def _resume_after_gap(self, changes: Sequence[Change]) -> None:
+        """Infer the state of the connection from the changes that were not dropped.
+
+        Cancelled calls can reconnect without returning a view, so the dropped changes may include `Lost` and
+        `Connected`. No view reports the events between those two, so the other changes can start anywhere.
+        """
+        self._connected = not isinstance(changes[0], Connected)
+        self._reason = None
+        if any(isinstance(change, Connected | Lost) for change in changes):
+            self._life = None
+        else:
+            self._life = self.world.lives[self.node]
+            self._positions = set(range(len(self._life.events) + 1))
 
     def _judge_end(self, gathered: list[Change], dropped: bool, reason: type[CsError]) -> None:
         if self._connected is False and reason is self._reason:
