@@ -291,7 +291,7 @@ class WatchClaims(StatusClaims):
     # --- changes ---
 
     def _judge_changes(self, view: QuorumView, facts: list[Fact], question: Question) -> None:
-        if view.dropped and self.program.cancels:
+        if view.dropped and self.program.cancels and self._may_have_reconnected():
             self._resume_after_gap(view.changes)
         gathered: list[Change] = []
         fresh = False
@@ -307,6 +307,9 @@ class WatchClaims(StatusClaims):
                 gathered.append(change)
         if self._connected:
             self._judge_run(view, gathered, facts, fresh, question)
+
+    def _may_have_reconnected(self) -> bool:
+        return self._life is None or self._life.ended or self._life.has_dropped_client
 
     def _resume_after_gap(self, changes: Sequence[Change]) -> None:
         """Infer the state of the connection from the changes that were not dropped.

@@ -118,6 +118,7 @@ class Life:
     events: list[Announced] = dataclasses.field(default_factory=list)
     facts: list[Fact] = dataclasses.field(default_factory=list)
     ended: bool = False
+    has_dropped_client: bool = False
 
     def facts_since(self, question: Question, patience: float = math.inf) -> list[Fact]:
         """Return the facts that have held since a query started, going back at most `patience` seconds."""
@@ -448,6 +449,7 @@ class World(SimulatedCluster):
         clients = [client for each in self._served.get(nodeid, {}).values() for client in each._clients]
         if clients and nodeid not in self.hangs:
             chance.choice(clients).close()
+            self.lives[nodeid].has_dropped_client = True
 
     def operate(self, nodeid: int, request: SetExpected | SetVotes) -> None:
         """Send an operator's request to a node."""
