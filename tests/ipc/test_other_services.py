@@ -9,7 +9,7 @@ import socket
 import pytest
 
 from votequorum_ipc import Library, Security
-from votequorum_ipc.addresses import abstract
+from votequorum_ipc.addresses import abstract, locate
 from votequorum_ipc.ipc import connect, diagnosis, identity
 from votequorum_ipc.ring.sockets import Credentials
 from votequorum_ipc.testing import simulated_cluster
@@ -38,6 +38,16 @@ def test_connect_error_shows_where_server_listens():
         listener.listen()
         error = diagnosis.unreachable(service, None, "it", REFUSED)
     assert f"the server is listening on @{service}" in str(error)
+
+
+def test_server_starts_just_after_failed_connect():
+    service = f"late-{os.getpid()}"
+    target, where = locate(service, "@{service}")
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(target)
+        listener.listen()
+        error = diagnosis.unreachable(service, None, where, REFUSED)
+    assert str(error).startswith(f"nothing is listening on {where}")
 
 
 def test_misspelled_service_gets_suggestion():
