@@ -5,10 +5,13 @@ from __future__ import annotations
 import contextlib
 import gc
 import os
-from collections.abc import Awaitable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+
+import trio
+from trio._core._run import SystemClock
 
 from harness.config import MANY_VOTES
 from harness.cref import CS_OK
@@ -99,3 +102,8 @@ def assert_no_leaks() -> Iterator[None]:
     yield
     after = open_resources()
     assert (after.descriptors, after.mappings) == (before.descriptors, before.mappings)
+
+
+def trio_run_with_offset(offset: float, function: Callable[..., Awaitable[Any]], *args: Any) -> Any:
+    """Like `trio.run`, but choose the offset of the clock, which is normally random."""
+    return trio.run(function, *args, clock=SystemClock(offset=1_000_000 + offset))

@@ -40,7 +40,7 @@ from votequorum_ipc import (
     cluster_status,
     watch_quorum,
 )
-from votequorum_ipc._runtime.backend import current_time
+from votequorum_ipc._runtime.backend import steady_time
 from votequorum_ipc.daemon import ServerConnection
 from votequorum_ipc.node import follow, ring_check
 from votequorum_ipc.node.failover import FailoverTimes
@@ -227,7 +227,7 @@ async def test_new_membership_is_not_mistaken_for_token_loss(
 ) -> None:
     """corosync updates the token age late, so a high value is ignored just after a ring forms."""
     passed = 0.0
-    monkeypatch.setattr(ring_check, "current_time", lambda: current_time() + passed)
+    monkeypatch.setattr(ring_check, "steady_time", lambda: steady_time() + passed)
     monkeypatch.setattr(Follower, "failover", FailoverTimes(token=0.1, consensus=0.1, device=0, decision=0))
     async with simulated_cluster(2) as cluster, open_follower(cluster.address(1)) as follower:
         cluster.set_statistic(1, "stats.srp.time_since_token_last_received", 6000)

@@ -46,7 +46,7 @@ def lease_time(monkeypatch: pytest.MonkeyPatch) -> Callable[[float], None]:
     A store must respond within one second, which a busy machine can't guarantee.
     """
     clock = trio.testing.MockClock()
-    monkeypatch.setattr("votequorum_ipc.qdevice.lease.current_time", clock.current_time)
+    monkeypatch.setattr("votequorum_ipc.qdevice.lease.steady_time", clock.current_time)
     return clock.jump
 
 

@@ -17,7 +17,7 @@ from .asyncio_backend import AsyncioBackend
 from .backend_protocol import Backend, Scope
 from .forking import call_in_child
 from .run_lock import RunLock
-from .trio_backend import TrioBackend
+from .trio_backend import TrioBackend, uses_default_clock
 
 NO_LOOP: Final = (
     "no event loop is running: await this under trio.run() or asyncio.run(), or use the synchronous API in "
@@ -146,6 +146,17 @@ def current_time() -> float:
     if isinstance(sys.exception(), GeneratorExit) and not can_wait():
         return time.monotonic()  # we are in the cleanup code of an abandoned asyncio task
     return current().current_time()
+
+
+def steady_time() -> float:
+    """Like `current_time`, but for a time that is kept in an object that can outlive its event loop.
+
+    Each `trio.run` adds another random offset to its clock, so its times can't be compared with those of an
+    earlier run. A clock that the program has supplied, such as a mock clock, is used unchanged.
+    """
+    if can_wait() and current().name == "trio" and uses_default_clock():
+        return time.monotonic()
+    return current_time()
 
 
 async def sleep(seconds: float) -> None:

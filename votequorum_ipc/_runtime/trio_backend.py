@@ -17,6 +17,12 @@ else:
     trio = BorrowedModule("trio")
 
 
+def uses_default_clock() -> bool:
+    """Return whether the running trio loop has trio's own clock, whose class is not public."""
+    clock = type(trio.lowlevel.current_clock())
+    return clock.__name__ == "SystemClock" and clock.__module__.startswith("trio.")
+
+
 class _Edges:
     """Waits on a connection's epoll object with `trio.lowlevel.wait_readable`."""
 

@@ -24,7 +24,7 @@ from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from dataclasses import replace
 from typing import Any, Final, TypeVar
 
-from .._runtime.backend import current_time, sleep
+from .._runtime.backend import sleep, steady_time
 from .._runtime.backend_protocol import Event
 from .._runtime.silence import move_on_after_silence
 from ..cmap import Cmap
@@ -260,6 +260,11 @@ class Follower:
         finally:
             await self._connections.aclose()
 
+    def check_thread(self) -> None:
+        """Raise `BadHandle` if a connection belongs to another thread."""
+        for handle in self._handles():
+            handle.connection.check_thread()
+
     def _handles(self) -> list[Handle[Any]]:
         # `drain` reads the handles in this order. corosync announces each membership through the quorum
         # service first, and then through votequorum. By reading them in the opposite order, we make sure that
@@ -344,7 +349,7 @@ class Follower:
             BadHandle: If called from the wrong thread or after a fork.
             CsError: If the connection to the daemon is lost. Treat any error not listed above this way.
         """
-        started_at = current_time()
+        started_at = steady_time()
         remaining = decided_within
         retries = 0
         while True:
@@ -360,7 +365,7 @@ class Follower:
                 return status
 
             if decided_within < math.inf:
-                remaining = started_at + min(decided_within, self.decision_limit) - current_time()
+                remaining = started_at + min(decided_within, self.decision_limit) - steady_time()
                 if remaining <= 0:
                     return status
             if self.is_superseded:
@@ -387,7 +392,7 @@ class Follower:
             TryAgain: If the daemon is busy, or its responses are `inconsistent`, or it `is_late`. See
                 `retry_delay`.
         """
-        started_at = current_time()
+        started_at = steady_time()
         self.inconsistent = False
         self.is_late = False
         await self._catch_up()
@@ -416,11 +421,11 @@ class Follower:
         if self._announced.undecided:
             return None
         await self._retry_cmap()
-        started_at = current_time()
+        started_at = steady_time()
         status = await self._query()
         self._is_deferring = False
         # The statistics come last, so that they show a pause that has interrupted the query.
-        checked_at = current_time()
+        checked_at = steady_time()
         if not await self.ring_check.is_intact(self._announced.ring_id, self.failover):
             return None
         if self.drain() or status is None:
@@ -429,7 +434,7 @@ class Follower:
         # A response may have waited while this process didn't run. And if a pause has interrupted the last
         # request, corosync may have responded before recording the pause.
         self.confirmed_at = checked_at if self.ring_check.is_informed else started_at
-        if current_time() - self.confirmed_at > min(max_age, self.failover.token):
+        if steady_time() - self.confirmed_at > min(max_age, self.failover.token):
             self.is_late = True
             raise TryAgain(TOO_LATE)
         self._announced.started = True
@@ -468,7 +473,7 @@ class Follower:
             self._announced.compare(own, infos)
             self._announced.started = True
         rings = self._announced.rings_since
-        observed_duration = current_time() - self._undecided_since
+        observed_duration = steady_time() - self._undecided_since
         minimum_duration = (rings - 1) * self.failover.consensus
         return replace(
             self._announced.status(own, infos),

@@ -69,7 +69,7 @@ class _Hang:
 
 
 class Liveness:
-    """The deadlines of one watcher. All times are in seconds, on the clock of the watcher's backend.
+    """The deadlines of one watcher. All times are in seconds, on the clock of `steady_time`.
 
     Args:
         timeout: How long corosync may take to respond.

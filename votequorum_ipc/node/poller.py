@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable
 
-from .._runtime.backend import current_time, move_on_after
+from .._runtime.backend import move_on_after, steady_time
 from .._runtime.backend_protocol import Event
 from .._runtime.silence import SilenceScope, move_on_after_silence, wait_for_daemon
 from .._util.kernel import boottime, suspended
@@ -80,6 +80,13 @@ class Poller:
         if self._closed:
             raise BadHandle("the watcher is closed")
 
+    def check_thread(self) -> None:
+        """Raise `BadHandle` if one of the watcher's connections belongs to another thread."""
+        self._services.check_thread()
+        for follower in (self._follower.current, self._connecting):
+            if follower is not None:
+                follower.check_thread()
+
     # --- Scheduling ---
 
     def is_up_to_date(self) -> bool:
@@ -87,7 +94,7 @@ class Poller:
         follower = self._follower.current
         if follower is None or follower.has_news() or self.is_retrying:
             return False
-        return self._liveness.is_recent(current_time(), suspended())
+        return self._liveness.is_recent(steady_time(), suspended())
 
     def is_hung(self) -> bool:
         """Return whether the last query has timed out, and there is no sign of a recovery."""
@@ -99,18 +106,18 @@ class Poller:
     def resume_handshake(self) -> None:
         """If the last handshake timed out, let one cancelled call confirm that corosync is still silent."""
         if isinstance(self._connection_error, Timeout):
-            self._liveness.on_query(current_time() - self._liveness.timeout)
+            self._liveness.on_query(steady_time() - self._liveness.timeout)
 
     def on_cancel(self) -> float:
         """Return how long the query that is due may delay the cancellation of a call, in seconds."""
         if self._closed:
             return 0
-        return self._liveness.on_cancel(current_time(), is_silent=self._is_silent())
+        return self._liveness.on_cancel(steady_time(), is_silent=self._is_silent())
 
     def is_due(self) -> bool:
         """Return whether a notification has arrived, or it is time for the next query."""
         follower = self._follower.current
-        return current_time() >= self._liveness.next_query or (follower is not None and follower.has_news())
+        return steady_time() >= self._liveness.next_query or (follower is not None and follower.has_news())
 
     def _is_silent(self) -> bool:
         """Return whether corosync has yet to respond to a cancelled query."""
@@ -121,7 +128,7 @@ class Poller:
 
     async def wait_until_due(self, wakeup: Event | None = None) -> None:
         """Wait for a notification, for `wakeup`, or for the time of the next query."""
-        delay = self._liveness.next_query - current_time()
+        delay = self._liveness.next_query - steady_time()
         if delay <= 0:
             return
         follower = self._follower.current
@@ -146,11 +153,11 @@ class Poller:
         timeout = liveness.timeout
         if self._follower.current is None:
             if not self._is_silent():
-                liveness.on_progress(current_time())
-            scope = move_on_after_silence(timeout, liveness.on_connect(current_time()))
+                liveness.on_progress(steady_time())
+            scope = move_on_after_silence(timeout, liveness.on_connect(steady_time()))
         elif await self._wait_for_late_responses():
-            liveness.on_progress(current_time())
-            scope = move_on_after_silence(liveness.on_query(current_time()) - current_time())
+            liveness.on_progress(steady_time())
+            scope = move_on_after_silence(liveness.on_query(steady_time()) - steady_time())
         else:
             return await self._time_out(timeout)
 
@@ -174,7 +181,7 @@ class Poller:
     async def _read_within(self, scope: SilenceScope) -> ClusterStatus | None:
         """Connect if necessary, and run `_read_status`. Only corosync's silence counts as time spent."""
         was_connected = self._follower.current is not None
-        started_at = current_time()
+        started_at = steady_time()
         try:
             with scope:
                 return await self._follower.call(self._read_status)
@@ -188,7 +195,7 @@ class Poller:
                 self._has_response = False
             if scope.has_response and not was_connected:
                 self._liveness.on_handshake(started_at)
-            self._liveness.excuse(current_time() - started_at - scope.waited)
+            self._liveness.excuse(steady_time() - started_at - scope.waited)
 
     async def _wait_for_late_responses(self) -> bool:
         """Wait until corosync has responded to any cancelled query. Return False if it times out first."""
@@ -197,7 +204,7 @@ class Poller:
             return self._follower.current is not None and self._is_silent()
 
         if is_silent():
-            with move_on_after_silence(self._liveness.on_query(current_time()) - current_time()) as scope:
+            with move_on_after_silence(self._liveness.on_query(steady_time()) - steady_time()) as scope:
                 await wait_for_daemon(is_silent)
             if scope.cancelled_caught:
                 return False
@@ -233,7 +240,7 @@ class Poller:
         try:
             status = await self._poll(follower)
             resumed_at = self._liveness.on_response(
-                current_time(), suspended(), knows_pauses=follower.knows_pauses
+                steady_time(), suspended(), knows_pauses=follower.knows_pauses
             )
             if resumed_at is not None:
                 follower.ring_check.pauses.on_resume(resumed_at, follower.failover)
@@ -256,7 +263,7 @@ class Poller:
         self.check_open()
         follower = self._follower.current
         assert follower is not None
-        now = current_time()
+        now = steady_time()
         if status is None:
             is_rejected = not (follower.inconsistent or follower.is_late)
             if self._liveness.on_busy(now, follower.retry_delay, is_rejected=is_rejected):
@@ -289,7 +296,7 @@ class Poller:
             # If the responses are still inconsistent, the follower's own state may be wrong, so reconnect.
             await self._disconnect(error)
         else:
-            self._liveness.on_timeout(current_time())
+            self._liveness.on_timeout(steady_time())
             if follower.is_late:
                 return Timeout(TOO_LATE)
         return error
@@ -301,7 +308,7 @@ class Poller:
 
     def _record_failure(self, error: CsError) -> None:
         self._record_loss(error)
-        self._liveness.on_disconnect(current_time() + self._services.backoff.remaining())
+        self._liveness.on_disconnect(steady_time() + self._services.backoff.remaining())
 
     def _record_loss(self, error: CsError) -> None:
         self._liveness.on_loss()

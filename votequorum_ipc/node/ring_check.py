@@ -13,7 +13,7 @@ import time
 from collections.abc import Sequence
 from typing import Final
 
-from .._runtime.backend import current_time
+from .._runtime.backend import steady_time
 from .._runtime.silence import sleep_for_daemon
 from ..errors import BadHandle, CsError, NotSupported
 from ..types import RingId, Value
@@ -63,11 +63,11 @@ class RingCheck:
         misses = []
         if values.get(_NEWEST_MISS_KEY) not in (None, self.pauses.newest_miss):
             misses = scheduling_misses(await self._read_statistics(SCHEDULING_MISS_KEYS))
-        self.pauses.on_misses(misses, current_time(), time.time(), failover)
-        is_suspect = self.pauses.is_suspect(current_time())
+        self.pauses.on_misses(misses, steady_time(), time.time(), failover)
+        is_suspect = self.pauses.is_suspect(steady_time())
         if is_suspect:
             token_count = await self._read_counter(_TOKEN_COUNT_KEY)
-            self.pauses.on_ring(ring_id, token_count, current_time())
+            self.pauses.on_ring(ring_id, token_count, steady_time())
             is_suspect = not await self._wait_until_trusted()
         has_token = await self._has_token(values.get(_TOKEN_AGE_KEY), failover)
         self.has_lost_token = has_token is False
@@ -77,9 +77,9 @@ class RingCheck:
         """Return whether the ring can be trusted. If that is only a matter of a moment, wait for it."""
         trusted_from = self.pauses.trusted_from
         if trusted_from is None:
-            return not self.pauses.is_suspect(current_time())
-        if current_time() < trusted_from:
-            await sleep_for_daemon(trusted_from - current_time())
+            return not self.pauses.is_suspect(steady_time())
+        if steady_time() < trusted_from:
+            await sleep_for_daemon(trusted_from - steady_time())
         return True
 
     async def _has_token(self, age: Value | None, failover: FailoverTimes) -> bool | None:
@@ -97,7 +97,7 @@ class RingCheck:
             return None
         # corosync may not have updated the token age yet. If a new ring has formed since our last poll, we
         # know that the token is circulating again.
-        now = current_time()
+        now = steady_time()
         if self._ring_count is not None and ring_count is not None and ring_count > self._ring_count:
             self._token_seen_after = self._ring_count_polled_at
         self._ring_count = ring_count

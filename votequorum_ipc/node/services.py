@@ -18,7 +18,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterable
 from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
-from .._runtime.backend import current_time, sleep
+from .._runtime.backend import sleep, steady_time
 from .._runtime.silence import move_on_after_silence
 from ..cfg import Cfg
 from ..cmap import Cmap
@@ -73,16 +73,16 @@ class ReconnectBackoff:
         else:
             self._refusal = None
             delay = min(delay, _MAX_DELAY)
-        self._retry_at = current_time() + delay
+        self._retry_at = steady_time() + delay
 
     def check(self) -> None:
         """If corosync refused the last connection and it's too early to retry, raise the same error again."""
-        if self._refusal is not None and current_time() < self._retry_at:
+        if self._refusal is not None and steady_time() < self._retry_at:
             raise copy.copy(self._refusal)
 
     def remaining(self) -> float:
         """Return the number of seconds until the next attempt is due."""
-        return max(self._retry_at - current_time(), 0)
+        return max(self._retry_at - steady_time(), 0)
 
     async def wait(self) -> None:
         """Wait until the next attempt is due."""
@@ -121,6 +121,12 @@ class Services:
             return await initialize(address=sibling(address, service), server_uids=server_uids)
 
         return Reconnecting(self.backoff, connect, lambda handle: handle.connection.aclose())
+
+    def check_thread(self) -> None:
+        """Raise `BadHandle` if a connection belongs to another thread."""
+        for handle in (self.configuration.current, self.statistics.current, self.cfg.current):
+            if handle is not None:
+                handle.connection.check_thread()
 
     async def aclose(self) -> None:
         """Close all connections, even if cancelled."""

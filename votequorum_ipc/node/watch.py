@@ -122,7 +122,7 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
 
         Raises:
             Busy: If another task is already waiting for the next view.
-            BadHandle: If the watcher is closed.
+            BadHandle: If the watcher is closed, or its connections belong to another thread or process.
         """
         return await self._next_view(calling_task())
 
@@ -135,7 +135,7 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         corosync has yet to respond to an earlier query, the call can take up to twice that long.
 
         Raises:
-            BadHandle: If the watcher is closed.
+            BadHandle: If the watcher is closed, or its connections belong to another thread or process.
         """
         return await self._current(calling_task())
 
@@ -158,7 +158,12 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         return view
 
     async def aclose(self) -> None:
-        """Close all connections. Pending calls raise `BadHandle`."""
+        """Close all connections. Pending calls raise `BadHandle`.
+
+        Raises:
+            BadHandle: If the connections belong to another thread. They stay open.
+        """
+        self._poller.check_thread()
         self._wake_iterator()
         async with contextlib.aclosing(self.services):
             await self._poller.aclose()
@@ -174,13 +179,14 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
 
     @contextlib.contextmanager
     def _calling(self) -> Iterator[None]:
-        """Check that the watcher is open, and that concurrent calls all come from the same event loop."""
+        """Check that the caller may use the watcher, before the call changes anything."""
         self._poller.check_open()
         loop: Hashable = backend.current().name
         if loop != "blocking":
             loop = (loop, threading.get_ident())
         if self._active_calls and loop != self._active_loop:
             raise Busy("this watcher is in use by another event loop; create one watcher per loop")
+        self._poller.check_thread()
         self._active_loop = loop
         self._active_calls += 1
         try:
@@ -265,7 +271,7 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
                 with move_on_after_silence(grace_period):
                     await self._queries.run(self._refresh, after=self._queries.started)
             except BadHandle:
-                # In a forked child or the wrong thread, a loop that polls would never get an error otherwise.
+                # In a forked child, a loop that polls would never get an error otherwise.
                 if not self._poller.is_closed:
                     raise
 

@@ -23,7 +23,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, Protocol, TypeVar
 
-from .._runtime.backend import current_time, sleep
+from .._runtime.backend import sleep, steady_time
 from ..errors import Timeout
 from ..retry import Backoff
 from .device import View
@@ -133,20 +133,20 @@ class Lease:
             Timeout: The store took more than one second, so its response may be stale.
         """
         self.reason = ""
-        started = current_time()
+        started = steady_time()
         record = await self._read()
         if view._minority_reason:
             # Don't renew the lease either, so that a partition that can use it may take it over.
             self.reason = view._minority_reason
             # The holder may be in a minority too, so its silence doesn't mean that it has failed.
-            self._latest_seen_at = current_time()
+            self._latest_seen_at = steady_time()
             return False
         next_record = self._next_record(record, view.node_id, started)
         if next_record is not None:
-            started = current_time()
+            started = steady_time()
             await self._store.write(next_record.number, next_record.encode())
             record = await self._read()  # Another node may have won the race.
-        if current_time() - started > MAX_VOTE_AGE:
+        if steady_time() - started > MAX_VOTE_AGE:
             raise Timeout(f"the lease store took longer than {MAX_VOTE_AGE:g} s to respond")
         return self._may_vote(record, view)
 
@@ -188,7 +188,7 @@ class Lease:
             raise OSError(f"lease record {number} is invalid: {error!r}") from None
         if record != self._latest:
             self._latest = record
-            self._latest_seen_at = current_time()
+            self._latest_seen_at = steady_time()
         return record
 
 

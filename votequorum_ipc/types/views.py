@@ -167,7 +167,7 @@ class QuorumView:
         state: Whether this node's partition has quorum.
         since: When the current state began, in seconds on the event loop's clock. The blocking watcher uses
             `time.monotonic`. Any change of state resets this time, even a change that was too brief to show
-            up in a view.
+            up in a view. Each `trio.run` has its own clock, so a later run cannot interpret this time.
         status: The complete status; None if the state is UNKNOWN.
         changes: The changes since the previous view, in the order in which votequorum reported them. Name
             changes come last, because cmap's notifications are not ordered relative to votequorum's.
