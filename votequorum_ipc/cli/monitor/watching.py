@@ -1,8 +1,8 @@
 """The core of `monitor`, which watches quorum and link status and reports each change as a `Notice`.
 
 One task waits for quorum changes, using a watcher from `watch_quorum`. A second task polls the links. With
-`--exec`, a third task queries the current state each time it is about to run the user's command. Only one
-task can use the watcher at a time, so the third task has to interrupt the first before it can make its query.
+`--exec`, a third task needs the current state each time it is about to run the user's command. It has the
+first task make that query, because a watcher only gives one task each change exactly once.
 """
 
 from __future__ import annotations
@@ -44,7 +44,8 @@ class Watching:
         self._observer = Observer(watcher=watcher)
         self._on_notice = on_notice
         self._news = NoticeTracker()
-        self._watcher_lock = trio.Lock()
+        self._request: trio.Event | None = None
+        """If `now` is waiting for a query that has yet to start, the event to set afterwards."""
         self._wait_scope = trio.CancelScope()
         self._view: QuorumView | None = None
 
@@ -55,24 +56,37 @@ class Watching:
         or `Security` error. After the first successful query, we report these errors like any other outage.
         """
         async with self._observer, trio.open_nursery() as nursery:
-            await self.now()
+            await self._query()
             nursery.start_soon(self._poll_links)
             while True:
-                self._wait_scope = trio.CancelScope()
-                async with self._watcher_lock:
-                    view = None
-                    with self._wait_scope:
-                        view = await anext(self._observer.watcher)
-                    if view is not None:
-                        await self._handle_view(view)
+                if self._request is None:
+                    await self._wait_for_change()
+                else:
+                    await self._query()
 
     async def now(self) -> QuorumView:
-        """Query the current state. All earlier changes are reported before this returns."""
+        """Have `run` query the current state. All earlier changes are reported before this returns."""
+        if self._request is None:
+            self._request = trio.Event()
         self._wait_scope.cancel()
-        async with self._watcher_lock:
-            view = await self._observer.watcher.current()
+        await self._request.wait()
+        assert self._view is not None
+        return self._view
+
+    async def _query(self) -> None:
+        request = self._request
+        self._request = None
+        await self._handle_view(await self._observer.watcher.current())
+        if request is not None:
+            request.set()
+
+    async def _wait_for_change(self) -> None:
+        view = None
+        self._wait_scope = trio.CancelScope()
+        with self._wait_scope:
+            view = await anext(self._observer.watcher)
+        if view is not None:
             await self._handle_view(view)
-        return view
 
     async def _handle_view(self, view: QuorumView) -> None:
         if isinstance(view.error, Access | Security) and not self._news.names:
