@@ -8,7 +8,7 @@ import socket
 
 import pytest
 
-from votequorum_ipc import Library, Security
+from votequorum_ipc import Library, Security, addresses
 from votequorum_ipc.addresses import abstract, locate
 from votequorum_ipc.ipc import connect, diagnosis, identity
 from votequorum_ipc.ring.sockets import Credentials
@@ -31,7 +31,8 @@ async def test_connect_error_for_pacemaker_does_not_say_corosync():
     assert "corosync" not in str(caught.value)
 
 
-def test_connect_error_shows_where_server_listens():
+def test_connect_error_shows_where_server_listens(monkeypatch):
+    monkeypatch.setattr(addresses, "FORCE_FILESYSTEM_SOCKETS", __file__)
     service = f"elsewhere-{os.getpid()}"
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(abstract(service))
@@ -40,11 +41,17 @@ def test_connect_error_shows_where_server_listens():
     assert f"the server is listening on @{service}" in str(error)
 
 
-def test_server_starts_just_after_failed_connect():
+@pytest.mark.parametrize("template", ["@{service}", "./{service}"])
+def test_server_starts_just_after_failed_connect(template, monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)
+    if not template.startswith("@"):
+        monkeypatch.setattr(addresses, "FORCE_FILESYSTEM_SOCKETS", __file__)
+        for module in (addresses, diagnosis):
+            monkeypatch.setattr(module, "SOCKET_DIRECTORIES", ("absent", "."))
     service = f"late-{os.getpid()}"
-    target, where = locate(service, "@{service}")
+    _, where = locate(service, None)
     with socket.socket(socket.AF_UNIX) as listener:
-        listener.bind(target)
+        listener.bind(locate(service, template)[0])
         listener.listen()
         error = diagnosis.unreachable(service, None, where, REFUSED)
     assert str(error).startswith(f"nothing is listening on {where}")

@@ -57,8 +57,8 @@ def _explain_no_listener(service: str, address: Address, where: str) -> str:
         templates = ["@{service}"]
         templates += [directory + "/{service}" for directory in SOCKET_DIRECTORIES]
         for template in templates:
-            # If the socket that we tried has a listener now, the server has only just started.
-            if _listens(service, template, listening) and locate(service, template)[1] != where:
+            # If the default address leads to this socket now, the server has only just started.
+            if _listens(service, template, listening) and locate(service, template) != locate(service, None):
                 candidate = template.replace("{service}", service)
                 return (
                     f"{_server_name(service)} is listening on {candidate}, but this program tried {where}. "
