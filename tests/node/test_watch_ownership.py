@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+import types
 from concurrent.futures import ThreadPoolExecutor
 
 import anyio
@@ -12,6 +13,7 @@ from harness.config import Config
 from harness.waiting import DEADLINE
 from tests.support import assert_no_leaks, trio_run_with_offset
 from votequorum_ipc import BadHandle, Library, Lost, Timeout, watch_quorum
+from votequorum_ipc._runtime import backend
 from votequorum_ipc.testing import simulated_cluster_in_thread
 
 clock_steps = pytest.mark.parametrize("step", [-100_000, 100_000])
@@ -53,6 +55,22 @@ def test_hang_is_reported_in_next_run(start_daemon, step):
         assert isinstance(view.error, Timeout)
     finally:
         trio.run(watcher.aclose)
+
+
+def test_hang_is_reported_with_frozen_time_module(threaded_cluster, monkeypatch):
+    """A program's tests may freeze the `time` module, and leave trio's clock running."""
+
+    async def main():
+        async with watch_quorum(threaded_cluster.address(1)) as watcher:
+            await wait_for_quorum(watcher)
+            threaded_cluster.pause(1)
+            with anyio.fail_after(DEADLINE):
+                while (view := await next_view(watcher, 0.2)) is None:
+                    pass
+            assert isinstance(view.error, Timeout)
+
+    monkeypatch.setattr(backend, "time", types.SimpleNamespace(monotonic=lambda: 0.0))
+    trio.run(main)
 
 
 def test_saved_view_expires_in_next_run(threaded_cluster):

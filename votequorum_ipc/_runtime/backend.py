@@ -17,7 +17,7 @@ from .asyncio_backend import AsyncioBackend
 from .backend_protocol import Backend, Scope
 from .forking import call_in_child
 from .run_lock import RunLock
-from .trio_backend import TrioBackend, uses_default_clock
+from .trio_backend import TrioBackend, random_clock_offset
 
 NO_LOOP: Final = (
     "no event loop is running: await this under trio.run() or asyncio.run(), or use the synchronous API in "
@@ -149,14 +149,19 @@ def current_time() -> float:
 
 
 def steady_time() -> float:
-    """Like `current_time`, but for a time that is kept in an object that can outlive its event loop.
+    """Like `current_time`, but for a time that is kept in an object that can outlive its event loop."""
+    return current_time() - clock_offset()
+
+
+def clock_offset() -> float:
+    """Return how far the backend's clock is ahead of `steady_time`, in seconds.
 
     Each `trio.run` adds another random offset to its clock, so its times can't be compared with those of an
-    earlier run. A clock that the program has supplied, such as a mock clock, is used unchanged.
+    earlier run. A clock that the program has supplied, such as a mock clock, has no offset.
     """
-    if can_wait() and current().name == "trio" and uses_default_clock():
-        return time.monotonic()
-    return current_time()
+    if can_wait() and current().name == "trio":
+        return random_clock_offset()
+    return 0.0
 
 
 async def sleep(seconds: float) -> None:

@@ -17,10 +17,12 @@ else:
     trio = BorrowedModule("trio")
 
 
-def uses_default_clock() -> bool:
-    """Return whether the running trio loop has trio's own clock, whose class is not public."""
-    clock = type(trio.lowlevel.current_clock())
-    return clock.__name__ == "SystemClock" and clock.__module__.startswith("trio.")
+def random_clock_offset() -> float:
+    """Return the offset of trio's default clock, whose class is not public, or 0 for any other clock."""
+    clock: Any = trio.lowlevel.current_clock()
+    if type(clock).__name__ == "SystemClock" and type(clock).__module__.startswith("trio."):
+        return float(clock.offset)
+    return 0.0
 
 
 class _Edges:

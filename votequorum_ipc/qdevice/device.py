@@ -14,7 +14,15 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Self
 
-from .._runtime.backend import current, current_time, move_on_after, shielded, sleep
+from .._runtime.backend import (
+    clock_offset,
+    current,
+    current_time,
+    move_on_after,
+    shielded,
+    sleep,
+    steady_time,
+)
 from .._runtime.backend_protocol import INFINITY
 from .._util.pickling import restore_with_defaults
 from .._util.printing import printable
@@ -69,11 +77,19 @@ class View:
     vote_life: float = Timeouts().vote_life
     # For `Lease`: the result of `Settings.minority_reason`.
     _minority_reason: str = field(default="", repr=False, compare=False, kw_only=True)
+    # The `clock_offset` of the event loop that `deadline` refers to. None stands for the running loop.
+    _clock_offset: float | None = field(default=None, repr=False, compare=False, kw_only=True)
 
     @property
     def time_left(self) -> float:
         """Seconds until `deadline`. Negative once it has passed."""
-        return self.deadline - current_time()
+        return self._steady_deadline - steady_time()
+
+    @property
+    def _steady_deadline(self) -> float:
+        if self._clock_offset is None:
+            return self.deadline - clock_offset()
+        return self.deadline - self._clock_offset
 
 
 # Before Python 3.11.4, `dataclass(slots=True)` replaces a `__setstate__` that the class defines.
@@ -184,12 +200,12 @@ class QuorumDevice:
             interval: How often to vote while the membership is stable, in seconds. Capped at one third of
                 `quorum.device.timeout`.
         """
-        with move_on_after(self._schedule.due(interval) - current_time()):
+        with move_on_after(self._schedule.due(interval) - steady_time()):
             await self.changed()
         while True:
             await self._votequorum.dispatch(DispatchFlags.ALL)
-            self._round = self._schedule.start_round(current_time())
-            info = await retry(self._votequorum.getinfo, deadline=self._round.deadline)
+            self._round = self._schedule.start_round(steady_time())
+            info = await retry(self._votequorum.getinfo, deadline=_loop_deadline(self._round))
             await self._votequorum.dispatch(DispatchFlags.ALL)
             if self._schedule.is_current(self._round):
                 break
@@ -200,9 +216,10 @@ class QuorumDevice:
             quorate=InfoFlags.QUORATE in info.flags,
             expected_votes=info.node_expected_votes,
             total_votes=info.total_votes,
-            deadline=self._round.deadline,
+            deadline=_loop_deadline(self._round),
             vote_life=self._schedule.timeouts.vote_life,
             _minority_reason=self._settings.minority_reason(self._schedule.members, info),
+            _clock_offset=clock_offset(),
         )
 
     async def changed(self) -> None:
@@ -239,16 +256,16 @@ class QuorumDevice:
         if view is None:
             voting_round = self._round
         else:
-            voting_round = Round(view.ring_id, min(view.deadline, current_time() + MAX_VOTE_AGE))
+            voting_round = Round(view.ring_id, min(view._steady_deadline, steady_time() + MAX_VOTE_AGE))
         try:
             await self._poll(vote, voting_round)
         finally:
             # Even if the poll failed, the caller's next decision applies to the current membership.
-            self._round = self._schedule.current_round(current_time())
+            self._round = self._schedule.current_round(steady_time())
         self._schedule.timeouts = await self._settings.refresh()
         # If cmap did not respond during registration, this is our first chance to notice that
         # quorum.device.model isn't set.
-        await self._check_has_votes(voting_round.deadline)
+        await self._check_has_votes(_loop_deadline(voting_round))
         self._warn_if_unsafe()
 
     async def rename(self, name: str) -> None:
@@ -323,13 +340,13 @@ class QuorumDevice:
         # The initial nodelist notification arrives just before or just after the response to trackstart.
         while self._schedule.ring_id is None:
             await votequorum.dispatch(DispatchFlags.ONE)
-        self._round = self._schedule.current_round(current_time())
+        self._round = self._schedule.current_round(steady_time())
 
     async def _connect(self, **callbacks: Any) -> Votequorum:
         return await Votequorum.initialize(address=self._address, server_uids=self._server_uids, **callbacks)
 
     def _on_nodelist(self, event: NodelistNotification) -> None:
-        self._schedule.on_ring(event.ring_id, event.members, current_time())
+        self._schedule.on_ring(event.ring_id, event.members, steady_time())
 
     def _on_expected_votes(self, event: ExpectedVotesNotification) -> None:
         self._settings.announced_expected_votes = event.expected_votes
@@ -406,7 +423,7 @@ class QuorumDevice:
     async def _poll(self, vote: bool, voting_round: Round) -> None:
         async with self._name_lock:
             try:
-                await retry(self._poll_once, vote, voting_round, deadline=voting_round.deadline)
+                await retry(self._poll_once, vote, voting_round, deadline=_loop_deadline(voting_round))
             except (Access, InvalidParam, NotExist) as error:
                 raise await self._handle_rejection(error) from None
 
@@ -414,7 +431,7 @@ class QuorumDevice:
         await self._votequorum.dispatch(DispatchFlags.ALL)
         # Don't yield between these checks and the request. Otherwise another task could block the event loop,
         # and the ring could change or the deadline could pass before we send the vote.
-        now = current_time()
+        now = steady_time()
         if not self._schedule.is_current(voting_round):
             raise MessageError(
                 "the vote no longer applies, because the membership has changed "
@@ -461,6 +478,11 @@ class QuorumDevice:
             f"the registered quorum device is now {info.qdevice_name!r}, not {self._name!r}; "
             "another program has renamed or replaced the device"
         )
+
+
+def _loop_deadline(voting_round: Round) -> float:
+    """Return a round's deadline on the event loop's clock. The schedule uses `steady_time`."""
+    return voting_round.deadline + clock_offset()
 
 
 def _explain_name_conflict(name: str, info: NodeInfo) -> str:
