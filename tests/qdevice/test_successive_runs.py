@@ -11,6 +11,7 @@ import trio
 from harness.waiting import DEADLINE
 from tests.support import trio_run_with_offset
 from votequorum_ipc import Timeout
+from votequorum_ipc._runtime.backend import steady_time
 from votequorum_ipc.qdevice import Lease, QuorumDevice, View, device, lease
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster_in_thread
 from votequorum_ipc.types import RingId
@@ -62,17 +63,30 @@ def test_device_votes_in_later_runs(registered: QuorumDevice, step: float) -> No
         assert 0 < view.deadline - trio.current_time() <= LONG
         return view
 
-    async def cast(view: View) -> None:
-        assert 0 < view.time_left <= LONG
-        await registered.cast(True, view)
-
     trio_run_with_offset(step, registered.cast, True)
     view = trio_run_with_offset(2 * step, next_view)
-    trio_run_with_offset(3 * step, cast, view)
+    trio_run_with_offset(3 * step, registered.cast, True, view)
 
 
-def test_late_vote_in_later_run_is_not_sent(registered: QuorumDevice) -> None:
+def test_late_vote_in_later_run_is_not_sent(
+    registered: QuorumDevice, monkeypatch: pytest.MonkeyPatch
+) -> None:
     view = trio_run_with_offset(0, registered.next_view)
-    expired = dataclasses.replace(view, deadline=view.deadline - 2 * LONG)
+    monkeypatch.setattr(device, "steady_time", lambda: steady_time() + 2 * LONG)
     with pytest.raises(Timeout, match="missed its deadline"):
-        trio_run_with_offset(-10 * LONG, registered.cast, True, expired)
+        trio_run_with_offset(-10 * LONG, registered.cast, True, view)
+
+
+@pytest.mark.parametrize("step", [-10 * LONG, 10 * LONG])
+def test_replaced_deadline_uses_running_clock(registered: QuorumDevice, step: float) -> None:
+    """A program's tests may record a view, and replay it with a new deadline."""
+    recorded = trio_run_with_offset(0, registered.next_view)
+
+    async def replay(seconds: float) -> None:
+        view = dataclasses.replace(recorded, deadline=trio.current_time() + seconds)
+        assert seconds - DEADLINE < view.time_left <= seconds
+        await registered.cast(True, view)
+
+    trio_run_with_offset(step, replay, LONG)
+    with pytest.raises(Timeout, match="missed its deadline"):
+        trio_run_with_offset(step, replay, -1)

@@ -62,7 +62,7 @@ class View:
         expected_votes: This node's expected votes.
         total_votes: The total votes in this partition. Includes the device's votes if it is voting.
         deadline: The deadline for casting the vote, on the event loop's clock. Use it with `trio.move_on_at`
-            or `asyncio.timeout_at`.
+            or `asyncio.timeout_at`. Each `trio.run` has its own clock, so a later run cannot interpret it.
         vote_life: How long corosync may keep counting the device's vote after the condition that your
             callback checks stops being true, in seconds. See `Timeouts.vote_life` for caveats.
     """
@@ -77,19 +77,11 @@ class View:
     vote_life: float = Timeouts().vote_life
     # For `Lease`: the result of `Settings.minority_reason`.
     _minority_reason: str = field(default="", repr=False, compare=False, kw_only=True)
-    # The `clock_offset` of the event loop that `deadline` refers to. None stands for the running loop.
-    _clock_offset: float | None = field(default=None, repr=False, compare=False, kw_only=True)
 
     @property
     def time_left(self) -> float:
         """Seconds until `deadline`. Negative once it has passed."""
-        return self._steady_deadline - steady_time()
-
-    @property
-    def _steady_deadline(self) -> float:
-        if self._clock_offset is None:
-            return self.deadline - clock_offset()
-        return self.deadline - self._clock_offset
+        return self.deadline - current_time()
 
 
 # Before Python 3.11.4, `dataclass(slots=True)` replaces a `__setstate__` that the class defines.
@@ -155,6 +147,8 @@ class QuorumDevice:
         resets it to None."""
         self._resources = contextlib.AsyncExitStack()
         self._schedule = Schedule()
+        self._latest_view: tuple[View, float] | None = None
+        """The last result of `next_view`, and its deadline as a `steady_time` value."""
         self._votequorum: Votequorum
         self._settings: Settings
         self._round: Round
@@ -209,7 +203,7 @@ class QuorumDevice:
             await self._votequorum.dispatch(DispatchFlags.ALL)
             if self._schedule.is_current(self._round):
                 break
-        return View(
+        view = View(
             ring_id=self._round.ring_id,
             members=self._schedule.members,
             node_id=info.node_id,
@@ -219,8 +213,9 @@ class QuorumDevice:
             deadline=_loop_deadline(self._round),
             vote_life=self._schedule.timeouts.vote_life,
             _minority_reason=self._settings.minority_reason(self._schedule.members, info),
-            _clock_offset=clock_offset(),
         )
+        self._latest_view = (view, self._round.deadline)
+        return view
 
     async def changed(self) -> None:
         """Wait until the membership has changed since the last call to `next_view` or `cast`."""
@@ -256,7 +251,7 @@ class QuorumDevice:
         if view is None:
             voting_round = self._round
         else:
-            voting_round = Round(view.ring_id, min(view._steady_deadline, steady_time() + MAX_VOTE_AGE))
+            voting_round = Round(view.ring_id, min(self._deadline_of(view), steady_time() + MAX_VOTE_AGE))
         try:
             await self._poll(vote, voting_round)
         finally:
@@ -419,6 +414,14 @@ class QuorumDevice:
         )
 
     # --- Polling ---
+
+    def _deadline_of(self, view: View) -> float:
+        """Return a view's deadline as a `steady_time` value."""
+        if self._latest_view is not None:
+            latest, deadline = self._latest_view
+            if view is latest:
+                return deadline  # The view may come from an earlier `trio.run`, with another clock.
+        return view.deadline - clock_offset()
 
     async def _poll(self, vote: bool, voting_round: Round) -> None:
         async with self._name_lock:
