@@ -9,6 +9,7 @@ import pytest
 import votequorum_ipc as vq
 from tests.cli.command import run_cli
 from votequorum_ipc import as_dict, blocking
+from votequorum_ipc.qdevice import View
 from votequorum_ipc.testing import simulated_cluster_in_thread
 
 RING = vq.RingId(1, 164)
@@ -107,3 +108,8 @@ def test_json_keys_are_the_same_in_every_state():
     assert {"event": "quorum", "quorate": False} in minority["changes"]
     assert (unknown["state"], unknown["quorate"], unknown["status"]) == ("UNKNOWN", None, None)
     assert unknown["error"]["code"] == "LIBRARY"
+
+
+def test_private_fields_are_omitted():
+    view = View(vq.RingId(1, 4), (1,), 1, True, 3, 2, 0.0)
+    assert [key for key in as_dict(view) if key.startswith("_")] == []
