@@ -1,5 +1,6 @@
 """`as_dict` turns every value of the library into strict JSON."""
 
+import dataclasses
 import ipaddress
 import json
 import math
@@ -113,3 +114,11 @@ def test_json_keys_are_the_same_in_every_state():
 def test_private_fields_are_omitted():
     view = View(vq.RingId(1, 4), (1,), 1, True, 3, 2, 0.0)
     assert [key for key in as_dict(view) if key.startswith("_")] == []
+
+
+def test_foreign_dataclass_keeps_all_fields():
+    @dataclasses.dataclass
+    class Document:
+        _id: str
+
+    assert as_dict(Document("n1")) == {"_id": "n1"}

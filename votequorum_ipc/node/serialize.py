@@ -121,7 +121,9 @@ def _fields_of(value: object) -> Mapping[Any, Any] | None:
     if isinstance(value, Mapping):
         return value
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
-        names = [field.name for field in dataclasses.fields(value) if not field.name.startswith("_")]
+        names = [field.name for field in dataclasses.fields(value)]
+        if type(value).__module__.startswith("votequorum_ipc."):
+            names = [name for name in names if not name.startswith("_")]
         return {name: getattr(value, name) for name in names}
     if isinstance(value, tuple) and hasattr(value, "_fields"):
         return dict(zip(value._fields, value, strict=True))
