@@ -74,7 +74,7 @@ def test_late_vote_in_later_run_is_not_sent(
     view = trio_run_with_offset(0, registered.next_view)
     monkeypatch.setattr(device, "steady_time", lambda: steady_time() + 2 * LONG)
     with pytest.raises(Timeout, match="missed its deadline"):
-        trio_run_with_offset(-10 * LONG, registered.cast, True, view)
+        trio_run_with_offset(-10 * LONG, registered.cast, True, dataclasses.replace(view))
 
 
 @pytest.mark.parametrize("step", [-10 * LONG, 10 * LONG])

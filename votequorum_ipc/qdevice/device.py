@@ -147,8 +147,8 @@ class QuorumDevice:
         resets it to None."""
         self._resources = contextlib.AsyncExitStack()
         self._schedule = Schedule()
-        self._latest_view: tuple[View, float] | None = None
-        """The last result of `next_view`, and its deadline as a `steady_time` value."""
+        self._latest_deadline: tuple[float, float] | None = None
+        """The latest view's deadline, on the clock of its event loop and as a `steady_time` value."""
         self._votequorum: Votequorum
         self._settings: Settings
         self._round: Round
@@ -214,7 +214,7 @@ class QuorumDevice:
             vote_life=self._schedule.timeouts.vote_life,
             _minority_reason=self._settings.minority_reason(self._schedule.members, info),
         )
-        self._latest_view = (view, self._round.deadline)
+        self._latest_deadline = (view.deadline, self._round.deadline)
         return view
 
     async def changed(self) -> None:
@@ -234,6 +234,7 @@ class QuorumDevice:
             view: The view that the decision was based on. By default, the vote applies to the membership that
                 was current when `next_view`, `cast` or `__aenter__` last returned, or `cast` last raised.
                 This keeps a simple loop from voting for a membership that formed while it was deciding.
+                A view from an earlier `trio.run` must be the latest one, or its deadline is misread.
 
         Raises:
             MessageError: The membership has changed, so the vote no longer applies. Decide again.
@@ -417,10 +418,10 @@ class QuorumDevice:
 
     def _deadline_of(self, view: View) -> float:
         """Return a view's deadline as a `steady_time` value."""
-        if self._latest_view is not None:
-            latest, deadline = self._latest_view
-            if view is latest:
-                return deadline  # The view may come from an earlier `trio.run`, with another clock.
+        if self._latest_deadline is not None:
+            on_loop_clock, steady = self._latest_deadline
+            if view.deadline == on_loop_clock:
+                return steady  # The view may come from an earlier `trio.run`, with another clock.
         return view.deadline - clock_offset()
 
     async def _poll(self, vote: bool, voting_round: Round) -> None:
