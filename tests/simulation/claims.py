@@ -260,7 +260,7 @@ class WatchClaims(StatusClaims):
         if self.program.kind is Kind.SAMPLE:
             taken = self.world.now - question.at - jumped
             limit = self.program.patience
-            if self.node in self.world.hangs and self.world.reloaded_at >= question.at:
+            if self.world.hung_reload_at[self.node] >= question.at:
                 # The notification ends the wait for an earlier query's response, and a new query begins.
                 limit *= 2
             if taken > limit + SLACK:

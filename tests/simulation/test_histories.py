@@ -37,6 +37,7 @@ REGRESSION_SEEDS = {
     555_000_007: "the first query after a reconnect was repeated, and reported a change before Connected",
     555_000_041: "the claims misjudged a first view without a status, which a cancelled call had read",
     556_000_065: "a call was cancelled while it closed a dead connection, and the loss was never reported",
+    627_133_732: "the claims missed a reload during a hang that ended before the call did",
     787_522_781: "the claims missed the changes that a cancelled anext had saved",
     900_104_758: "the claims missed a former member from a first status that a cancelled call had read",
     938_729_252: "the claims missed a former member from a first view with a pending decision",

@@ -285,8 +285,8 @@ class World(SimulatedCluster):
         """When each node's daemon went down or began to hang."""
         self.hung_for: dict[int, float] = dict.fromkeys(plan.config.nodeids, 0.0)
         """The total seconds that each node's daemon has hung."""
-        self.reloaded_at = -math.inf
-        """The time of the last reload."""
+        self.hung_reload_at = dict.fromkeys(plan.config.nodeids, -math.inf)
+        """When each node's daemon last announced a reload while it hung."""
         self.rings = dict.fromkeys(plan.config.nodeids, 0)
         """The number of rings that each node has formed."""
         self.sync_timeout = _longest_sync(plan)
@@ -488,7 +488,9 @@ class World(SimulatedCluster):
         with contextlib.suppress(ConfigurationError):
             effective_rules(config)  # nodes must be able to start with it later
             self.reload(config)
-            self.reloaded_at = self.now
+            for each in config.nodeids:
+                if each in self.hangs:
+                    self.hung_reload_at[each] = self.now
 
 
 def _longest_sync(plan: Plan) -> float:
