@@ -24,6 +24,7 @@ from votequorum_ipc.node import watch
 
 from . import schedule
 from .actors import Actor, Reading, Voting, Watching, running
+from .claims import SLACK
 from .plan import Fault, Kind, Plan, Step, plan
 from .world import SlowConnection, World, open_world
 
@@ -200,3 +201,6 @@ async def _come_to_rest(world: World, chosen: Plan, actors: list[Actor]) -> None
     world.up(*chosen.config.nodeids)
     world.resting.set()
     await trio.sleep(world.sync_timeout + REST)
+    # A device's decisions can still fail, and the programs need a moment to report the resulting change.
+    while world.now < (settled_at := world.quorum_announced_at + SLACK):
+        await trio.sleep_until(settled_at)

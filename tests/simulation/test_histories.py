@@ -32,6 +32,7 @@ REGRESSION_SEEDS = {
     3_002_077: "only the quorum connection was closed, and the last membership change omitted a restart",
     7_000_280: "a reload excluded a device that was about to register again, and its name stayed registered",
     30_000_074: "two other nodes changed between their answers, and a view had one before and one after",
+    311_707_492: "the final check came just after a failing device had changed the quorum state",
     457_288_969: "the claims missed that Lost and Connected were among the dropped changes",
     554_696_065: "the claims missed that a reload notification restarts the timeout",
     555_000_007: "the first query after a reconnect was repeated, and reported a change before Connected",

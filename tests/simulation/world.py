@@ -287,6 +287,8 @@ class World(SimulatedCluster):
         """The total seconds that each node's daemon has hung."""
         self.hung_reload_at = dict.fromkeys(plan.config.nodeids, -math.inf)
         """When each node's daemon last announced a reload while it hung."""
+        self.quorum_announced_at = -math.inf
+        """When any node last announced its quorum state."""
         self.rings = dict.fromkeys(plan.config.nodeids, 0)
         """The number of rings that each node has formed."""
         self.sync_timeout = _longest_sync(plan)
@@ -367,6 +369,7 @@ class World(SimulatedCluster):
                 self.rings[life.nodeid] += 1
                 self.log(f"node {life.nodeid}: ring {output.ring_id} of {output.members}")
             elif isinstance(output, QuorumV1Notification):
+                self.quorum_announced_at = self.now
                 self.log(f"node {life.nodeid}: quorate {output.quorate}")
 
     def _note_fact(self, nodeid: int) -> None:
