@@ -12,7 +12,7 @@ import logging
 from collections.abc import Collection
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Self
+from typing import Any, Final, Self
 
 from .._runtime.backend import (
     clock_offset,
@@ -44,6 +44,11 @@ from .schedule import MAX_VOTE_AGE, Round, Schedule, Timeouts
 from .settings import MODEL_NOT_SET, Settings
 from .upstream import find_corosync_qdevice
 from .withdrawal import withdraw
+
+_NAME_LOST: Final = (
+    "corosync has lost the name of this node's quorum device, which can happen if a device registers again "
+    "just after it has unregistered; restart corosync on this node"
+)
 
 _log = logging.getLogger(__name__)
 
@@ -402,7 +407,8 @@ class QuorumDevice:
         if info is not None:
             # corosync rejected the device, so normally there is nothing to unregister. However, if a reload
             # made the configuration incompatible with a device, our earlier registration is still in place.
-            if InfoFlags.QDEVICE_REGISTERED not in info.flags or info.qdevice_name != self._name:
+            # So is one whose name corosync has lost.
+            if InfoFlags.QDEVICE_REGISTERED not in info.flags or info.qdevice_name not in (self._name, ""):
                 self._left_behind = ()
                 return
             master_wins = InfoFlags.QDEVICE_MASTER_WINS in info.flags
@@ -476,6 +482,8 @@ class QuorumDevice:
             return Access(f"corosync's configuration does not allow a quorum device: {setting}")
         if isinstance(error, NotExist):
             return NotExist(f"quorum device {self._name!r} was unregistered; restart it to restore its vote")
+        if InfoFlags.QDEVICE_REGISTERED in info.flags and not info.qdevice_name:
+            return type(error)(_NAME_LOST)
         if isinstance(error, Exist):
             return Exist(_explain_name_conflict(self._name, info))
         return InvalidParam(
