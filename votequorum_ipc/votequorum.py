@@ -373,8 +373,14 @@ def _node_info(response: wire.GetinfoResponse) -> NodeInfo:
     return tuple.__new__(NodeInfo, fields)  # Skips the named tuple's slow Python-level constructor.
 
 
+class _LostName(str):
+    """The empty name of a registration whose name corosync has lost. Unlike "", it passes validation."""
+
+
 def _device_name(name: str) -> str:
     """Validate a device name before it is sent, as libvotequorum does, and return it."""
+    if isinstance(name, _LostName):
+        return ""
     if not isinstance(name, str):
         raise InvalidParam(f"device name must be a str, got {name!r}")
     size = len(encode_text(name, "name"))

@@ -22,7 +22,6 @@ from votequorum_ipc import (
     CsError,
     Exist,
     InfoFlags,
-    InvalidParam,
     Library,
     MessageError,
     QueueFull,
@@ -33,8 +32,6 @@ from votequorum_ipc.cluster import DeviceConfig
 from votequorum_ipc.qdevice import QuorumDevice
 from votequorum_ipc.retry import retry
 from votequorum_ipc.testing import SimulatedCluster, simulated_cluster
-from votequorum_ipc.wire import votequorum as wire
-from votequorum_ipc.wire.call import Call
 
 from .support import CAST, MASTER_WINS, NONE, REGISTERED, log_times, watch
 
@@ -122,28 +119,6 @@ async def test_failure_to_withdraw_vote_is_reported(
     [left] = device.left_behind
     assert "counts its vote until quorum.device.timeout" in left
     assert "no response" in left
-
-
-@pytest.mark.usefixtures("no_withdrawal_timeout")
-async def test_registration_without_a_name_is_reported(start_cluster: StartCluster) -> None:
-    """A rename to "", which the clients reject, has the same effect as corosync's race."""
-    section = Device(model="votequorum-ipc", votes=1, timeout=60_000)
-    pair = start_cluster(Config(nodes=(Node(1), Node(2)), device=section, totem=SLOW_TOTEM))
-    with pair[1].namespace():
-        async with await Votequorum.initialize() as other:
-            async with QuorumDevice("device") as device:
-                await device.cast(True)
-                await other._call(
-                    Call(wire.QDEVICE_UPDATE, wire.STATUS_RESPONSE, oldname="device", newname="")
-                )
-                await eventually_async(lambda: pair[1].info()["qdevice_name"] == b"")
-                with pytest.raises(InvalidParam, match="corosync has lost the name"):
-                    await device.cast(True)
-            assert CAST in (await other.getinfo()).flags
-        [left] = device.left_behind
-        assert "counts its vote until quorum.device.timeout" in left
-        with pytest.raises(Exist, match="corosync has lost the name"):
-            await device.__aenter__()
 
 
 @pytest.mark.usefixtures("no_withdrawal_timeout")

@@ -47,7 +47,8 @@ from .withdrawal import withdraw
 
 _NAME_LOST: Final = (
     "corosync has lost the name of this node's quorum device, which can happen if a device registers again "
-    "just after it has unregistered; restart corosync on this node"
+    "just after it has unregistered; restart the device, and if that fails, run "
+    "'votequorum-ipc qdevice unregister' first"
 )
 
 _log = logging.getLogger(__name__)
@@ -239,7 +240,7 @@ class QuorumDevice:
             view: The view that the decision was based on. By default, the vote applies to the membership that
                 was current when `next_view`, `cast` or `__aenter__` last returned, or `cast` last raised.
                 This keeps a simple loop from voting for a membership that formed while it was deciding.
-                A view from an earlier `trio.run` must be the latest one, or its deadline is misread.
+                A view from an earlier `trio.run` must be the latest one, or a late vote may be sent.
 
         Raises:
             MessageError: The membership has changed, so the vote no longer applies. Decide again.
@@ -407,7 +408,7 @@ class QuorumDevice:
         if info is not None:
             # corosync rejected the device, so normally there is nothing to unregister. However, if a reload
             # made the configuration incompatible with a device, our earlier registration is still in place.
-            # So is one whose name corosync has lost.
+            # We also remove a registration that has lost its name, because no program can use it.
             if InfoFlags.QDEVICE_REGISTERED not in info.flags or info.qdevice_name not in (self._name, ""):
                 self._left_behind = ()
                 return

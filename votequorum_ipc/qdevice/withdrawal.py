@@ -12,14 +12,15 @@ from __future__ import annotations
 import contextlib
 import logging
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Final
 
 from .._runtime.backend import move_on_after
 from .._util.printing import printable
-from ..errors import CsError, Library, NotExist, QueueFull
+from ..errors import CsError, InvalidParam, Library, NotExist, QueueFull
 from ..ipc.handshake import nothing_listens
 from ..retry import retry
-from ..votequorum import Votequorum
+from ..votequorum import Votequorum, _LostName
 
 STEP_TIMEOUT: Final = 1.0
 """The timeout for each step, in seconds."""
@@ -58,16 +59,41 @@ async def withdraw(
         await _wait_for_registration(votequorum)
     # Disable master_wins first, because votequorum rejects that call once the device is unregistered.
     if master_wins:
-        error = await _run_step(lambda handle: handle.qdevice_master_wins(name, False), votequorum, connect)
+        error = await _run_step(partial(_by_name, _disable_master_wins, name), votequorum, connect)
         if error:
             problems.append(f"{_MASTER_WINS_REMAINS}: {error}")
-    error = await _run_step(lambda handle: handle.qdevice_unregister(name), votequorum, connect)
+    error = await _run_step(partial(_by_name, _unregister, name), votequorum, connect)
     if error:
         problems.append(f"{_VOTE_REMAINS}: {error}")
 
     for problem in problems:
         _log.warning("quorum device %s did not shut down cleanly: %s", printable(name), printable(problem))
     return tuple(problems)
+
+
+async def _disable_master_wins(votequorum: Votequorum, name: str) -> None:
+    await votequorum.qdevice_master_wins(name, False)
+
+
+async def _unregister(votequorum: Votequorum, name: str) -> None:
+    await votequorum.qdevice_unregister(name)
+
+
+async def _by_name(
+    request: Callable[[Votequorum, str], Awaitable[None]], name: str, votequorum: Votequorum
+) -> None:
+    """Make a request for the device, even if corosync has lost its name.
+
+    A node's own nodeinfo messages restore its earlier flags when they are delivered. A device that registers
+    at that moment is accepted as already registered, and its predecessor's unregistration then clears the
+    name. Such a registration accepts no poll and blocks all other devices, and its vote may have no timer.
+    """
+    try:
+        await request(votequorum, name)
+    except InvalidParam:
+        if (await votequorum.getinfo()).qdevice_name:
+            raise
+        await request(votequorum, _LostName())
 
 
 async def _wait_for_registration(votequorum: Votequorum) -> None:

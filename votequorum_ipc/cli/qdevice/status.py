@@ -77,11 +77,11 @@ def _ballot_json(ballot: Ballot) -> dict[str, Any]:
 
 
 def _rows(info: NodeInfo, name: str, ballot: Ballot | None) -> Iterator[tuple[str, str]]:
-    if name:
+    if InfoFlags.QDEVICE_REGISTERED in info.flags:
         state = device_state(info.flags)
         if InfoFlags.QDEVICE_MASTER_WINS in info.flags:
             state += ", master wins"
-        yield "Name:", name
+        yield "Name:", name or "(lost)"
         yield "State:", state
         yield "Votes:", str(info.qdevice_votes)
     else:

@@ -9,7 +9,7 @@ import click
 
 from ...errors import InvalidParam, NotExist
 from ...types import InfoFlags
-from ...votequorum import Votequorum
+from ...votequorum import Votequorum, _LostName
 from ..common import on_votequorum, options, print_result, printable, run_without_loop, timeout_option
 
 
@@ -31,7 +31,7 @@ def command(name: str | None, timeout: float, as_json: bool, address: str | None
                 f"the quorum device on this node is named {registered!r}, not {name!r}; "
                 "omit --name to unregister it anyway"
             )
-        await votequorum.qdevice_unregister(registered)
+        await votequorum.qdevice_unregister(registered or _LostName())
         return registered
 
     removed = run_without_loop(on_votequorum(address, unregister), as_json=as_json, timeout=timeout)
