@@ -139,6 +139,11 @@ class Liveness:
         return self._hang is not None
 
     @property
+    def is_hung(self) -> bool:
+        """Whether a query has timed out, and corosync has yet to respond to its requests."""
+        return self._hang is not None and not self._hang.has_ended
+
+    @property
     def max_age(self) -> float:
         """How old corosync's confirmation may be when a query ends."""
         return max(_MAX_AGE_IN_POLLS * self.poll_interval, self.timeout)

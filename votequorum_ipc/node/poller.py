@@ -99,7 +99,7 @@ class Poller:
     def is_hung(self) -> bool:
         """Return whether the last query has timed out, and there is no sign of a recovery."""
         if self._follower.current is not None:
-            return self._liveness.has_timed_out and self._is_silent()
+            return self._liveness.is_hung and self._is_silent()
         is_recent = boottime() - self.queried_at <= self._liveness.timeout + self._liveness.poll_interval
         return isinstance(self._connection_error, Timeout) and is_recent
 
