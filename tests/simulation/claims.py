@@ -191,11 +191,15 @@ class _Figures:
         if _own_figures(status.info) != _own_figures(self.info):
             return f"{_own_figures(self.info)} to {_own_figures(status.info)}"
         for member in status.members:
-            if member.info is not None and (member.node_id in self.votes or not self.partial):
-                if member.info.node_votes != self.votes.get(member.node_id):
-                    return f"the votes of node {member.node_id}"
-                if member.info.flags & DEVICE_FLAGS != self.devices.get(member.node_id, InfoFlags(0)):
-                    return f"the device of node {member.node_id}"
+            if member.info is None:
+                continue
+            node = member.node_id
+            knows_votes = node in self.votes or not self.partial
+            if knows_votes and member.info.node_votes != self.votes.get(node):
+                return f"the votes of node {node}"
+            knows_device = node in self.devices or not self.partial
+            if knows_device and member.info.flags & DEVICE_FLAGS != self.devices.get(node, InfoFlags(0)):
+                return f"the device of node {node}"
         return ""
 
     @classmethod

@@ -42,7 +42,8 @@ REGRESSION_SEEDS = {
     787_522_781: "the claims missed the changes that a cancelled anext had saved",
     900_104_758: "the claims missed a former member from a first status that a cancelled call had read",
     938_729_252: "the claims missed a former member from a first view with a pending decision",
-    1_054_414_840: "a device restarted at once, corosync lost its name, and left_behind was empty",
+    1_054_414_840: "a device restarted at once, corosync lost its name, and its vote stayed in place",
+    1_054_419_232: "the claims missed that the watcher knew the device of a former member",
 }
 """Seeds that have found a bug in the past."""
 

@@ -29,6 +29,10 @@ _UPTIME: Final = 1000.0
 _MAX_TURNS: Final = 20_000
 """If the threads take this many turns while no time passes, the program is in a busy loop."""
 
+_ROUNDING_ERROR: Final = 1e-6
+"""asyncio fires a timer that is due within its clock's resolution, so waiting for it takes no virtual time. A
+real clock would move on, and ours does so by this many seconds before we report a busy loop."""
+
 
 class StuckError(Exception):
     """The program is in a busy loop, or waits for something that cannot happen."""
@@ -111,6 +115,8 @@ class Lockstep:
             else:
                 turns = 0
                 self._clock.jump(min(self._seconds_to_next_deadline(), limit - self.now()))
+            if turns == _MAX_TURNS // 10:
+                self._clock.jump(_ROUNDING_ERROR)
             if turns > _MAX_TURNS:
                 raise StuckError("the program is in a busy loop")
             if self.now() >= limit:

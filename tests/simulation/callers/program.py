@@ -45,6 +45,8 @@ class Record:
     """The times at which `run_while_quorate` started (True) and stopped (False) its function."""
     overruns: list[tuple[float, float]] = field(default_factory=list)
     """The times at which a call's timeout expired, and at which the call ended."""
+    detours: list[tuple[float, float]] = field(default_factory=list)
+    """The periods that the iterating task spent in a `current()` call that returned no view."""
 
 
 class Program:
@@ -106,7 +108,10 @@ class Program:
                 if start <= self._now() < end:
                     await self._sleep_until(end)
             if chance.random() < habits.mixed:
+                called_at, count = self._now(), len(results)
                 await self._call(watcher, results, True, self._timeout(habits, results))
+                if habits.iterates and len(results) == count:
+                    self.record.detours.append((called_at, self._now()))
             if chance.random() < habits.cancelled:
                 timeout = chance.choice([0, chance.uniform(0, _MAX_CANCEL_DELAY)])
                 await self._call(

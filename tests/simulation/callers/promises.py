@@ -177,7 +177,7 @@ def violations(plan: Plan, record: Record, announced: Sequence[Announced]) -> It
     yield from _check_overruns(plan, record.overruns)
     habits, results = plan.tasks[0], record.results[0]
     if habits.iterates:
-        yield from _check_iteration(plan, habits, results)
+        yield from _check_iteration(plan, habits, results, record.detours)
     if len(plan.tasks) > 1:
         # Tasks that only call `current()` share the changes between them.
         results = list(itertools.dropwhile(lambda result: result.is_current, results))
@@ -267,12 +267,18 @@ def _stopped(episode: Episode) -> Period:
     return episode.start, episode.resume
 
 
-def _check_iteration(plan: Plan, habits: Habits, results: list[Result]) -> Iterator[str]:
+def _check_iteration(
+    plan: Plan, habits: Habits, results: list[Result], detours: list[Period]
+) -> Iterator[str]:
     """Promises 2 and 3, for the most recent view of the task that iterates."""
     beliefs = [(result.returned_at, result.view.state is QuorumState.QUORATE) for result in results]
     lag = _lag(plan, habits)
     for belief, moment, expected in _wrong_beliefs(plan, _loop_bounds(plan), beliefs, habits.idle, lag):
         if expected.quorate and _can_starve(plan):
+            continue
+        # Time in `current()` is an interval between two requests for the next view, so it adds to the bound.
+        due = expected.since + expected.within + lag + SLACK
+        if any(start <= due and moment <= end + lag + SLACK for start, end in detours):
             continue
         state = "is still QUORATE" if belief else "is still not QUORATE"
         yield f"at {moment:.3f} the latest view {state}, {expected.describe(moment)}"

@@ -123,6 +123,19 @@ def test_invariants_hold_for_random_api_calls(seed):
     assert outcome.violation is None, summary(outcome, CALLERS)
 
 
+REGRESSION_SEEDS = {
+    75_226_145: "after an idle minute, another thread's query made an old timeout look like a hang",
+    75_226_452: "the promises missed that the iterating task was waiting in current()",
+    75_227_717: "the virtual clock never reached a deadline that was a rounding error away",
+}
+"""Seeds that have found a bug in the past."""
+
+
+@pytest.mark.parametrize("seed", REGRESSION_SEEDS)
+def test_seeds_that_once_found_bugs_now_pass(seed):
+    assert run(seed).violation is None, REGRESSION_SEEDS[seed]
+
+
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(20))
 def test_same_seed_gives_same_trace(seed):
