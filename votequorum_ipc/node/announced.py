@@ -316,9 +316,13 @@ class Announced:
         joined: tuple[int, ...],
         left: tuple[int, ...],
     ) -> None:
+        # If tracking starts after `votequorum_sync_init`, the initial state already has the ring that
+        # `votequorum_sync_process` is about to announce.
+        is_repeated = event.ring_id == self.ring_id and not joined and not left
         self.ring_id = event.ring_id
         self.members = event.members
-        self._emit(MembershipChanged(event.ring_id, event.members, joined, left))
+        if not is_repeated:
+            self._emit(MembershipChanged(event.ring_id, event.members, joined, left))
 
     def _set_decision(self, ring_seq: int, quorate: bool) -> None:
         self.decided_seq = ring_seq
