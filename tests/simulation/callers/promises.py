@@ -277,8 +277,10 @@ def _check_iteration(
         if expected.quorate and _can_starve(plan):
             continue
         # Time in `current()` is an interval between two requests for the next view, so it adds to the bound.
+        # One such call may take twice `patience`.
         due = expected.since + expected.within + lag + SLACK
-        if any(start <= due and moment <= end + lag + SLACK for start, end in detours):
+        ends = [min(end, start + 2 * plan.patience) for start, end in detours if start <= due]
+        if any(moment <= end + lag + SLACK for end in ends):
             continue
         state = "is still QUORATE" if belief else "is still not QUORATE"
         yield f"at {moment:.3f} the latest view {state}, {expected.describe(moment)}"

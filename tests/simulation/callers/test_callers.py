@@ -132,7 +132,7 @@ REGRESSION_SEEDS = {
 
 
 @pytest.mark.parametrize("seed", REGRESSION_SEEDS)
-def test_seeds_that_once_found_bugs_now_pass(seed):
+def test_regression_seed(seed):
     assert run(seed).violation is None, REGRESSION_SEEDS[seed]
 
 
