@@ -21,6 +21,8 @@ from .support import CAST, REGISTERED
 
 pytestmark = pytest.mark.usefixtures("no_withdrawal_timeout")
 
+QDEVICE = [sys.executable, "-m", "votequorum_ipc", "qdevice"]
+
 
 @pytest.fixture
 def node(start_cluster):
@@ -72,9 +74,23 @@ async def test_commands_handle_a_nameless_registration(node):
         async with QuorumDevice("device", leave_registered=True) as device:
             await device.cast(True)
             await lose_name(node)
-    command = [sys.executable, "-m", "votequorum_ipc", "qdevice"]
-    status = node.run([*command, "status"]).stdout
+    status = node.run([*QDEVICE, "status"]).stdout
     assert "(lost)" in status
     assert "not registered" not in status
-    node.run([*command, "unregister"], check=True)
+    node.run([*QDEVICE, "unregister"], check=True)
     await until_unregistered(node)
+
+
+@pytest.mark.parametrize("name", ["device", "other"])
+async def test_successor_stays_registered(node, name):
+    with node.namespace():
+        device = await QuorumDevice("device", master_wins=True).__aenter__()
+        await lose_name(node)
+        with pytest.raises(InvalidParam):
+            await device.cast(True)
+        node.run([*QDEVICE, "unregister"], check=True)
+        await until_unregistered(node)
+        async with QuorumDevice(name) as successor:
+            await device.__aexit__(None, None, None)
+            await successor.cast(True)
+    assert device.left_behind == ()

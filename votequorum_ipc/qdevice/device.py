@@ -249,7 +249,7 @@ class QuorumDevice:
                 event loop.
             TryAgain: The daemon remained busy until the deadline.
             NotExist: The device was unregistered.
-            InvalidParam: The device was replaced, or one of the nodes renamed it.
+            InvalidParam: The device was replaced, one of the nodes renamed it, or corosync lost its name.
             Access: The configuration does not allow a device. This can happen if the configuration was
                 reloaded, or if we couldn't read it when registering.
         """
@@ -408,7 +408,7 @@ class QuorumDevice:
         if info is not None:
             # corosync rejected the device, so normally there is nothing to unregister. However, if a reload
             # made the configuration incompatible with a device, our earlier registration is still in place.
-            # We also remove a registration that has lost its name, because no program can use it.
+            # We also remove a registration that has lost its name, because it accepts no polls.
             if InfoFlags.QDEVICE_REGISTERED not in info.flags or info.qdevice_name not in (self._name, ""):
                 self._left_behind = ()
                 return
@@ -417,6 +417,7 @@ class QuorumDevice:
             self._votequorum,
             self._name,
             master_wins=master_wins,
+            is_name_lost=info is not None and not info.qdevice_name,
             registering=self._registering,
             connect=self._connect,
         )

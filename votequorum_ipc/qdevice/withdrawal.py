@@ -40,7 +40,13 @@ Connect = Callable[[], Awaitable[Votequorum]]
 
 
 async def withdraw(
-    votequorum: Votequorum, name: str, *, master_wins: bool, registering: bool, connect: Connect
+    votequorum: Votequorum,
+    name: str,
+    *,
+    master_wins: bool,
+    is_name_lost: bool,
+    registering: bool,
+    connect: Connect,
 ) -> tuple[str, ...]:
     """Unregister a device. The caller must shield this from cancellation.
 
@@ -48,21 +54,25 @@ async def withdraw(
         votequorum: The device's handle.
         name: The device's name.
         master_wins: Whether master_wins must be disabled too.
+        is_name_lost: Whether corosync is known to have lost the name. Another device may have it by now.
         registering: Whether a `qdevice_register` call was cancelled before its response arrived.
         connect: Opens a new handle, in case `votequorum` has lost its connection.
 
     Returns:
         A warning message for each step that failed. The tuple is empty if everything was removed.
     """
+    registered_name = _LostName() if is_name_lost else name
     problems = []
     if registering:
         await _wait_for_registration(votequorum)
     # Disable master_wins first, because votequorum rejects that call once the device is unregistered.
     if master_wins:
-        error = await _run_step(partial(_by_name, _disable_master_wins, name), votequorum, connect)
+        step = partial(_request_for_device, _disable_master_wins, registered_name)
+        error = await _run_step(step, votequorum, connect)
         if error:
             problems.append(f"{_MASTER_WINS_REMAINS}: {error}")
-    error = await _run_step(partial(_by_name, _unregister, name), votequorum, connect)
+    step = partial(_request_for_device, _unregister, registered_name)
+    error = await _run_step(step, votequorum, connect)
     if error:
         problems.append(f"{_VOTE_REMAINS}: {error}")
 
@@ -79,18 +89,20 @@ async def _unregister(votequorum: Votequorum, name: str) -> None:
     await votequorum.qdevice_unregister(name)
 
 
-async def _by_name(
+async def _request_for_device(
     request: Callable[[Votequorum, str], Awaitable[None]], name: str, votequorum: Votequorum
 ) -> None:
     """Make a request for the device, even if corosync has lost its name.
 
     A node's own nodeinfo messages restore its earlier flags when they are delivered. A device that registers
     at that moment is accepted as already registered, and its predecessor's unregistration then clears the
-    name. Such a registration accepts no poll and blocks all other devices, and its vote may have no timer.
+    name. That registration accepts no polls and blocks the node's next device. Its vote might never expire.
     """
     try:
         await request(votequorum, name)
     except InvalidParam:
+        if isinstance(name, _LostName):
+            return  # Another device has replaced the registration.
         if (await votequorum.getinfo()).qdevice_name:
             raise
         await request(votequorum, _LostName())

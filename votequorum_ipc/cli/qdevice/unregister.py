@@ -35,7 +35,9 @@ def command(name: str | None, timeout: float, as_json: bool, address: str | None
         return registered
 
     removed = run_without_loop(on_votequorum(address, unregister), as_json=as_json, timeout=timeout)
-    print_result(f"Unregistered: {printable(removed)}", {"unregistered": removed}, as_json=as_json)
+    print_result(
+        f"Unregistered: {printable(removed or '(lost)')}", {"unregistered": removed}, as_json=as_json
+    )
 
 
 async def _registered_name(votequorum: Votequorum) -> str:
