@@ -45,8 +45,10 @@ async def main(address: str | None) -> None:
 
 if __name__ == "__main__":
     exit_status = 0
+    address = sys.argv[1] if len(sys.argv) > 1 else None
     try:
-        trio.run(main, sys.argv[1] if len(sys.argv) > 1 else None)
+        # A KeyboardInterrupt in the middle of a request would close the connection that the cleanup needs.
+        trio.run(main, address, restrict_keyboard_interrupt_to_checkpoints=True)
     except* CsError as group:
         print(f"the device stopped: {group.exceptions[0]}", file=sys.stderr)
         exit_status = 1

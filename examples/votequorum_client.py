@@ -55,4 +55,6 @@ async def main(address: str | None) -> None:
 
 
 if __name__ == "__main__":
-    trio.run(main, sys.argv[1] if len(sys.argv) > 1 else None)
+    address = sys.argv[1] if len(sys.argv) > 1 else None
+    # A KeyboardInterrupt in the middle of a request would close the connection that the cleanup needs.
+    trio.run(main, address, restrict_keyboard_interrupt_to_checkpoints=True)

@@ -56,6 +56,31 @@ def test_interrupt_unregisters_device(start_daemon, transport):
     assert not node.info()["flags"] & InfoFlags.QDEVICE_REGISTERED
 
 
+INTERRUPT_FIRST_POLL = """
+import signal
+from votequorum_ipc import Votequorum
+from votequorum_ipc.ipc.exchange import Exchange
+
+poll, guarded = Votequorum.qdevice_poll, Exchange._guarded
+
+def interrupted(self, operation, *args):
+    Exchange._guarded = guarded
+    guarded(self, lambda *args: (signal.raise_signal(signal.SIGINT), operation(*args)), *args)
+
+async def interrupted_poll(*args):
+    Exchange._guarded = interrupted
+    await poll(*args)
+
+Votequorum.qdevice_poll = interrupted_poll
+"""
+
+
+def test_interrupt_during_poll_unregisters_device(start_daemon):
+    node = start_daemon(Config(device=Device(votes=1)))
+    node.run([sys.executable, "-c", INTERRUPT_FIRST_POLL + PROGRAM], check=True)
+    assert not node.info()["flags"] & InfoFlags.QDEVICE_REGISTERED
+
+
 def unregister(node):
     with node.namespace(), Votequorum.initialize() as vq:
         vq.qdevice_unregister("prefer-node-1")
