@@ -61,7 +61,7 @@ import signal
 from votequorum_ipc import Votequorum
 from votequorum_ipc.ipc.exchange import Exchange
 
-poll, guarded = Votequorum.qdevice_poll, Exchange._guarded
+qdevice_poll, guarded = Votequorum.qdevice_poll, Exchange._guarded
 
 def interrupted(self, operation, *args):
     Exchange._guarded = guarded
@@ -69,7 +69,7 @@ def interrupted(self, operation, *args):
 
 async def interrupted_poll(*args):
     Exchange._guarded = interrupted
-    await poll(*args)
+    await qdevice_poll(*args)
 
 Votequorum.qdevice_poll = interrupted_poll
 """
