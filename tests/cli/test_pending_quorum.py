@@ -82,7 +82,8 @@ def test_commands_report_that_nodes_are_synchronizing(
     assert float(metrics["ha_cluster_corosync_last_decision"]) == 1
     assert "ha_cluster_corosync_quorate" not in metrics
     pair = re.compile("node[13] .*it has no connection to .*node[13]")
-    eventually(lambda: any(map(pair.search, status(cluster[2])["remarks"])))
+    # While the rings keep changing, `status` can print an error instead.
+    eventually(lambda: any(map(pair.search, status(cluster[2]).get("remarks", ()))))
 
 
 @pytest.mark.parametrize(("votes", "quorate", "code"), [(1, "true", 0), (3, "false", 2)])
