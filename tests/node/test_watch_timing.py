@@ -15,6 +15,7 @@ from votequorum_ipc import (
     BeingDecided,
     Connected,
     Library,
+    MembershipChanged,
     Quorum,
     QuorumChanged,
     QuorumState,
@@ -122,6 +123,22 @@ async def test_query_to_hung_daemon_times_out_on_time(autojump_clock, provider, 
         since = trio.current_time()
         assert isinstance((await watcher.current()).error, Timeout)
         assert trio.current_time() - since == pytest.approx(timeout)
+
+
+@pytest.mark.parametrize("provider", ["corosync_votequorum", ""])
+async def test_change_after_undecided_first_view_is_reported(autojump_clock, provider):
+    token_age = "stats.srp.time_since_token_last_received"
+    async with (
+        simulated_cluster(3, provider=provider) as cluster,
+        watch_quorum(cluster.address(1), require_provider=False) as watcher,
+    ):
+        cluster.set_statistic(1, token_age, 60_000)
+        view = await anext(watcher)
+        assert (type(view.error), view.changes) == (BeingDecided, (Connected(),))
+        cluster.set_statistic(1, token_age, 0)
+        cluster.partition({1, 2}, {3})
+        view = await anext(watcher)
+        assert [change.left for change in view.changes if isinstance(change, MembershipChanged)] == [(3,)]
 
 
 async def test_quorum_loss_during_a_query_is_not_delayed(autojump_clock, monkeypatch):

@@ -468,9 +468,10 @@ class Follower:
             members = self._announced.members
             own, *infos = await _getinfo_all(self._votequorum, [0, *members])
             self.drain()
-        if own is not None and not self._announced.started:
+        if not self._announced.started:
             # Use the first status that we read as the baseline for detecting changes.
-            self._announced.compare(own, infos)
+            if own is not None:
+                self._announced.compare(own, infos)
             self._announced.started = True
         rings = self._announced.rings_since
         observed_duration = steady_time() - self._undecided_since
