@@ -1,6 +1,6 @@
 """Checks that we can recover if corosync has lost the name of a registered device.
 
-The race that causes this is too rare on real nodes, so we rename the device to "" instead. Only the
+On real nodes, the race that causes this depends on timing, so we rename the device to "" instead. The
 simulation reaches the race itself.
 """
 
@@ -25,9 +25,14 @@ QDEVICE = [sys.executable, "-m", "votequorum_ipc", "qdevice"]
 
 
 @pytest.fixture
-def node(start_cluster):
+def pair(start_cluster):
     section = Device(model="votequorum-ipc", votes=1, timeout=60_000)
-    return start_cluster(Config(nodes=(Node(1), Node(2)), device=section, totem=SLOW_TOTEM))[1]
+    return start_cluster(Config(nodes=(Node(1), Node(2)), device=section, totem=SLOW_TOTEM))
+
+
+@pytest.fixture
+def node(pair):
+    return pair[1]
 
 
 async def lose_name(node):
@@ -93,4 +98,23 @@ async def test_successor_stays_registered(node, name):
         async with QuorumDevice(name) as successor:
             await device.__aexit__(None, None, None)
             await successor.cast(True)
-    assert device.left_behind == ()
+            await eventually_async(lambda: node.info()["flags"] & CAST)
+
+
+@pytest.mark.parametrize("name", ["device", "other"])
+async def test_vote_is_reported_if_a_peer_restores_the_name(pair, node, name):
+    with node.namespace():
+        device = await QuorumDevice("device", master_wins=True).__aenter__()
+    await device.cast(True)
+    with node.namespace():
+        await lose_name(node)
+    with pytest.raises(InvalidParam):
+        await device.cast(True)
+    with pair[2].namespace():
+        async with QuorumDevice(name):
+            await eventually_async(lambda: node.info()["qdevice_name"] == name.encode())
+            await device.__aexit__(None, None, None)
+    await eventually_async(lambda: node.info()["flags"] & CAST)
+    master_wins, vote = device.left_behind
+    assert master_wins.startswith("master_wins remains")
+    assert vote.startswith("corosync counts its vote")

@@ -102,7 +102,9 @@ async def _request_for_device(
         await request(votequorum, name)
     except InvalidParam:
         if isinstance(name, _LostName):
-            return  # Another device has replaced the registration.
+            # A device that registers on another node gives our registration its name, and a successor on
+            # this node looks the same.
+            raise InvalidParam("the registration has a name again, and may now be another device's") from None
         if (await votequorum.getinfo()).qdevice_name:
             raise
         await request(votequorum, _LostName())
