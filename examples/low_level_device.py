@@ -31,8 +31,8 @@ async def main(address: str | None) -> None:
     send_ring, rings = trio.open_memory_channel[NodelistNotification](math.inf)
     async with Votequorum.initialize(nodelist_notify=send_ring.send_nowait, address=address) as vq:
         await vq.trackstart()  # The first event describes the current ring.
-        await vq.qdevice_register(DEVICE_NAME)
         try:
+            await vq.qdevice_register(DEVICE_NAME)  # May take effect even if it is cancelled.
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(vq.dispatch)
                 nursery.start_soon(poll, vq, rings)

@@ -5,11 +5,19 @@ Usage: python examples/votequorum_client.py [ADDRESS]
 The device votes unconditionally, so run this only on a test cluster.
 """
 
+import contextlib
 import sys
 
 import trio
 
-from votequorum_ipc import DispatchFlags, NodelistNotification, QuorumNotification, RingId, Votequorum
+from votequorum_ipc import (
+    CsError,
+    DispatchFlags,
+    NodelistNotification,
+    QuorumNotification,
+    RingId,
+    Votequorum,
+)
 
 DEVICE_NAME = "example"
 
@@ -36,8 +44,8 @@ async def main(address: str | None) -> None:
         await vq.dispatch(DispatchFlags.ONE)
         await vq.dispatch(DispatchFlags.ONE)
 
-        await vq.qdevice_register(DEVICE_NAME)
         try:
+            await vq.qdevice_register(DEVICE_NAME)  # May take effect even if it is cancelled.
             await vq.qdevice_poll(DEVICE_NAME, cast_vote=True, ring_id=ring_id)
             print("device: vote cast")
 
@@ -49,7 +57,7 @@ async def main(address: str | None) -> None:
             print(f"node {info.node_id}: total votes {info.total_votes}, quorum {info.quorum}")
         finally:
             # A registration outlives the connection, so remove it even after Ctrl-C.
-            with trio.move_on_after(5) as cleanup:
+            with trio.move_on_after(5) as cleanup, contextlib.suppress(CsError):
                 cleanup.shield = True
                 await vq.qdevice_unregister(DEVICE_NAME)
 

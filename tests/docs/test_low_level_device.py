@@ -81,6 +81,30 @@ def test_interrupt_during_poll_unregisters_device(start_daemon):
     assert not node.info()["flags"] & InfoFlags.QDEVICE_REGISTERED
 
 
+INTERRUPT_REGISTRATION = """
+import signal, trio
+from votequorum_ipc import Votequorum
+
+qdevice_register = Votequorum.qdevice_register
+
+async def interrupted_registration(*args):
+    await qdevice_register(*args)
+    signal.raise_signal(signal.SIGINT)
+    await trio.sleep_forever()
+
+Votequorum.qdevice_register = interrupted_registration
+"""
+
+
+@pytest.mark.parametrize("example", ["low_level_device.py", "votequorum_client.py"])
+def test_interrupted_registration_is_removed(start_daemon, example):
+    node = start_daemon(Config(device=Device(votes=1)))
+    program = (ROOT / "examples" / example).read_text()
+    done = node.run([sys.executable, "-c", INTERRUPT_REGISTRATION + program])
+    assert done.returncode in (0, -signal.SIGINT), done.stderr
+    eventually(lambda: not node.info()["flags"] & InfoFlags.QDEVICE_REGISTERED)
+
+
 def unregister(node):
     with node.namespace(), Votequorum.initialize() as vq:
         vq.qdevice_unregister("prefer-node-1")
