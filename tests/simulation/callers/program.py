@@ -47,6 +47,8 @@ class Record:
     """The times at which a call's timeout expired, and at which the call ended."""
     detours: list[tuple[float, float]] = field(default_factory=list)
     """The periods that the iterating task spent in a `current()` call that returned no view."""
+    requests: list[tuple[float, float]] = field(default_factory=list)
+    """The periods during which the iterating task waited for the next view, once per turn of its loop."""
 
 
 class Program:
@@ -112,12 +114,15 @@ class Program:
                 await self._call(watcher, results, True, self._timeout(habits, results))
                 if habits.iterates and len(results) == count:
                     self.record.detours.append((called_at, self._now()))
+            requested_at = self._now()
             if chance.random() < habits.cancelled:
                 timeout = chance.choice([0, chance.uniform(0, _MAX_CANCEL_DELAY)])
                 await self._call(
                     watcher, results, not habits.iterates, timeout, chance.randint(1, _MAX_STEPS)
                 )
             await self._call(watcher, results, not habits.iterates, self._timeout(habits, results))
+            if habits.iterates:
+                self.record.requests.append((requested_at, self._now()))
             await self._backend.sleep(habits.interval)
 
     def _timeout(self, habits: Habits, results: list[Result]) -> float:

@@ -16,6 +16,7 @@ In a slow event loop, the bounds grow by a number of turns. A slow loop explains
 
 from __future__ import annotations
 
+import bisect
 import itertools
 import math
 from collections.abc import Iterator, Sequence
@@ -172,8 +173,9 @@ def violations(plan: Plan, record: Record, announced: Sequence[Announced]) -> It
         yield from _check_stops(plan, record.work)
         return
     for result in itertools.chain(*record.results):
-        yield from _check_result(plan, result)
-        yield from _check_alarm(plan, result)
+        saved_for = _saved_for(result, record.requests)
+        yield from _check_result(plan, result, saved_for)
+        yield from _check_alarm(plan, result, saved_for)
     yield from _check_overruns(plan, record.overruns)
     habits, results = plan.tasks[0], record.results[0]
     if habits.iterates:
@@ -184,7 +186,22 @@ def violations(plan: Plan, record: Record, announced: Sequence[Announced]) -> It
     yield from _check_changes([result.view for result in results], derived(announced, False))
 
 
-def _check_result(plan: Plan, result: Result) -> Iterator[str]:
+def _saved_for(result: Result, requests: list[Period]) -> float:
+    """Return the time since the previous request if two long intervals in a row led to `result`, or else 0.
+
+    The watcher can't tell such a task from one that always calls rarely, so it hands over the alarm that the
+    previous request has left. Withholding that alarm would break the bound for a fault.
+    """
+    count = bisect.bisect_right(requests, result.called_at, key=lambda request: request[0])
+    if result.is_current or count < 3:
+        return 0
+    (_, first_end), (second_start, second_end), (third_start, _) = requests[count - 3 : count]
+    if min(second_start - first_end, third_start - second_end) <= _MAX_ALARM_AGE:
+        return 0
+    return result.called_at - second_start
+
+
+def _check_result(plan: Plan, result: Result, saved_for: float) -> Iterator[str]:
     """Promises 1, 3 and 4, for one view."""
     view, returned_at = result.view, result.returned_at
     bounds = _current_bounds(plan) if result.is_current else _loop_bounds(plan)
@@ -194,7 +211,7 @@ def _check_result(plan: Plan, result: Result) -> Iterator[str]:
             turns = 0  # There is no fault to recover from.
         due = expected.since + expected.within + SLACK + turns * plan.turn
         if expected.quorate and expected.since and not result.is_current:
-            due += _alarm_age(plan.tasks[0])
+            due += max(_alarm_age(plan.tasks[0]), saved_for)
         applies = due < returned_at < expected.until
         if applies and (view.state is QuorumState.QUORATE) != expected.quorate:
             yield f"at {returned_at:.3f} a call returns {told(view)}, {expected.describe(returned_at)}"
@@ -211,14 +228,14 @@ def _alarm_age(habits: Habits) -> float:
     return 2 * (habits.interval + _OVERRUN)
 
 
-def _check_alarm(plan: Plan, result: Result) -> Iterator[str]:
+def _check_alarm(plan: Plan, result: Result, saved_for: float) -> Iterator[str]:
     """Promise 6, for one view."""
     if result.view.state is not QuorumState.UNKNOWN:
         return
     since = result.called_at
     if not result.is_current:
         # The call may have waited for long, or may return the view of a query that ended just before it.
-        since = result.returned_at - _lag(plan, plan.tasks[0])
+        since = result.returned_at - max(_lag(plan, plan.tasks[0]), saved_for)
         for start, end in plan.tasks[0].idle:
             # An idle period is an interval between two calls too, but it doesn't excuse a very old view.
             if start < since <= end <= result.returned_at:

@@ -127,6 +127,7 @@ REGRESSION_SEEDS = {
     75_226_145: "after an idle minute, another thread's query made an old timeout look like a hang",
     75_226_452: "the promises missed that the iterating task was waiting in current()",
     75_227_717: "the virtual clock never reached a deadline that was a rounding error away",
+    838_574_532: "the promises missed that two long idle periods in a row permit an old alarm",
 }
 """Seeds that have found a bug in the past."""
 
