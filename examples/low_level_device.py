@@ -27,20 +27,28 @@ async def poll(vq: Votequorum, rings: trio.MemoryReceiveChannel[NodelistNotifica
             ring = await rings.receive()
 
 
+async def unregister(vq: Votequorum) -> None:
+    # A registration outlives the connection, so remove it even after Ctrl-C.
+    with trio.move_on_after(5) as cleanup, contextlib.suppress(CsError):
+        cleanup.shield = True
+        await vq.qdevice_unregister(DEVICE_NAME)
+
+
 async def main(address: str | None) -> None:
     send_ring, rings = trio.open_memory_channel[NodelistNotification](math.inf)
     async with Votequorum.initialize(nodelist_notify=send_ring.send_nowait, address=address) as vq:
         await vq.trackstart()  # The first event describes the current ring.
         try:
-            await vq.qdevice_register(DEVICE_NAME)  # May take effect even if it is cancelled.
+            await vq.qdevice_register(DEVICE_NAME)
+        except (KeyboardInterrupt, trio.Cancelled):
+            await unregister(vq)  # corosync may already have registered the device.
+            raise
+        try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(vq.dispatch)
                 nursery.start_soon(poll, vq, rings)
         finally:
-            # A registration outlives the connection, so remove it even after Ctrl-C.
-            with trio.move_on_after(5) as cleanup, contextlib.suppress(CsError):
-                cleanup.shield = True
-                await vq.qdevice_unregister(DEVICE_NAME)
+            await unregister(vq)
 
 
 if __name__ == "__main__":

@@ -22,6 +22,13 @@ from votequorum_ipc import (
 DEVICE_NAME = "example"
 
 
+async def unregister(vq: Votequorum) -> None:
+    # A registration outlives the connection, so remove it even after Ctrl-C.
+    with trio.move_on_after(5) as cleanup:
+        cleanup.shield = True
+        await vq.qdevice_unregister(DEVICE_NAME)
+
+
 async def main(address: str | None) -> None:
     ring_id = RingId(0, 0)
 
@@ -45,7 +52,13 @@ async def main(address: str | None) -> None:
         await vq.dispatch(DispatchFlags.ONE)
 
         try:
-            await vq.qdevice_register(DEVICE_NAME)  # May take effect even if it is cancelled.
+            await vq.qdevice_register(DEVICE_NAME)
+        except (KeyboardInterrupt, trio.Cancelled):
+            with contextlib.suppress(CsError):
+                await unregister(vq)  # corosync may already have registered the device.
+            raise
+
+        try:
             await vq.qdevice_poll(DEVICE_NAME, cast_vote=True, ring_id=ring_id)
             print("device: vote cast")
 
@@ -56,10 +69,7 @@ async def main(address: str | None) -> None:
             info = await vq.getinfo()
             print(f"node {info.node_id}: total votes {info.total_votes}, quorum {info.quorum}")
         finally:
-            # A registration outlives the connection, so remove it even after Ctrl-C.
-            with trio.move_on_after(5) as cleanup, contextlib.suppress(CsError):
-                cleanup.shield = True
-                await vq.qdevice_unregister(DEVICE_NAME)
+            await unregister(vq)
 
 
 if __name__ == "__main__":

@@ -105,6 +105,30 @@ def test_interrupted_registration_is_removed(start_daemon, example):
     eventually(lambda: not node.info()["flags"] & InfoFlags.QDEVICE_REGISTERED)
 
 
+REJECT_REGISTRATION = """
+from votequorum_ipc import TryAgain, Votequorum
+
+qdevice_register = Votequorum.qdevice_register
+
+async def rejected_registration(vq, name):
+    async with Votequorum.initialize() as other_copy:
+        await qdevice_register(other_copy, name)
+    raise TryAgain("another registration is in progress")
+
+Votequorum.qdevice_register = rejected_registration
+"""
+
+
+@pytest.mark.parametrize("example", ["low_level_device.py", "votequorum_client.py"])
+def test_rejected_copy_leaves_registration(start_daemon, example):
+    """If two copies register concurrently, corosync rejects one, which must not unregister the other."""
+    node = start_daemon(Config(device=Device(votes=1)))
+    program = (ROOT / "examples" / example).read_text()
+    done = node.run([sys.executable, "-c", REJECT_REGISTRATION + program])
+    assert "another registration is in progress" in done.stderr
+    assert node.info()["flags"] & InfoFlags.QDEVICE_REGISTERED
+
+
 def unregister(node):
     with node.namespace(), Votequorum.initialize() as vq:
         vq.qdevice_unregister("prefer-node-1")

@@ -26,3 +26,24 @@ def test_example_prints_the_documented_output(start_daemon, transport):
     assert (result.returncode, result.stderr, result.stdout) == (0, "", documented)
     flags = re.search(r"Flags:.*", node.run(["corosync-quorumtool", "-s"]).stdout)[0]
     assert "Qdevice" not in flags
+
+
+RENAME_AFTER_POLL = """
+from votequorum_ipc import Votequorum
+
+qdevice_poll = Votequorum.qdevice_poll
+
+async def poll_and_rename(vq, name, **options):
+    await qdevice_poll(vq, name, **options)
+    await vq.qdevice_update(name, "renamed")
+
+Votequorum.qdevice_poll = poll_and_rename
+"""
+
+
+def test_failed_cleanup_is_reported(start_daemon):
+    """The device's vote still counts, so the example must not exit silently."""
+    node = start_daemon(Config(nodes=(Node(1), Node(2, "127.0.0.2")), device=Device(votes=None)))
+    result = node.run([sys.executable, "-c", RENAME_AFTER_POLL + EXAMPLE.read_text()])
+    assert result.returncode == 1
+    assert "InvalidParam" in result.stderr
