@@ -6,6 +6,7 @@ thousand more files, which are different each time.
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Iterator
 
@@ -16,6 +17,9 @@ from hypothesis import strategies as st
 from harness import installation
 from votequorum_ipc.cluster import Cluster, ConfigurationError, GetInfo, Response, ServiceKind
 from votequorum_ipc.cluster.corosync_conf import CorosyncConf, parse_corosync_conf
+from votequorum_ipc.cluster.corosync_conf.keys import ParsedFile
+from votequorum_ipc.cluster.corosync_conf.nodes import read_nodes
+from votequorum_ipc.cluster.corosync_conf.totem import check_totem
 from votequorum_ipc.types import NodeInfo
 
 from .edited_files import EDITS, FILES, SAVED_AS, edited
@@ -101,6 +105,14 @@ def test_host_has_no_listed_address(corosync: RealParser) -> None:
     check(content, corosync)
 
 
+@pytest.mark.parametrize("first_address", [b"10.77.0.1", b"10.78.0.1", b"0", b"10.77.0.1/24"])
+def test_nodes_fail_with_different_errors(first_address: bytes, corosync: RealParser) -> None:
+    """corosync runs as the second node if its host doesn't have the address of the first."""
+    content = edited(0, []).replace(b"10.77.0.1", first_address).replace(b"nodeid: 2", b"nodeid: 0")
+    assert "requires an explicit nodeid" in corosync.read(content).refusal
+    check(content, corosync)
+
+
 @settings(max_examples=20, derandomize=True)
 @given(files)
 def test_fuzzed_files_are_parsed_like_corosync(corosync: RealParser, content: bytes) -> None:
@@ -120,7 +132,8 @@ def check(content: bytes, corosync: RealParser) -> None:
     real, ours = corosync.read(content), read(content)
     if isinstance(ours, ConfigurationError):
         assert real.refusal, f"corosync starts, and the reader says: {ours}"
-        assert same_error(ours.reason, real.refusal), ours
+        reasons = [ours.reason, *errors_on_this_host(content, ours)]
+        assert any(same_error(reason, real.refusal) for reason in reasons), ours
     elif real.refusal:
         assert depends_on_the_machine(real.refusal, ours), real.refusal
     else:
@@ -146,6 +159,24 @@ def same_error(reason: str, log: str) -> bool:
         return True
     # Some files disable or redirect the log.
     return ours in said or "error" not in said or UNRESOLVED.search(said) is not None
+
+
+def errors_on_this_host(content: bytes, reported: ConfigurationError) -> list[str]:
+    """Return our errors for the nodes that corosync may run as, if `reported` belongs to another node.
+
+    If no node can start, the parser reports the error of one of them. corosync reports that of its own host.
+    """
+    nodes = []
+    with contextlib.suppress(ConfigurationError):
+        entries = ParsedFile().read(content).entries
+        nodes = read_nodes(entries)
+        check_totem(entries, nodes, REFERENCE)
+    here, elsewhere = [], []
+    for node in nodes:
+        if node.startup_error:
+            is_local = bool(node.addresses) and node.addresses[0] in (*ADDRESSES, *NAMES)
+            (here if is_local else elsewhere).append(node.startup_error.reason)
+    return here if reported.reason in elsewhere else []
 
 
 def ids_depend_on_dns(conf: CorosyncConf) -> bool:
