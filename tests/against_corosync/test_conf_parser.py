@@ -113,6 +113,20 @@ def test_nodes_fail_with_different_errors(first_address: bytes, corosync: RealPa
     check(content, corosync)
 
 
+@pytest.mark.parametrize(
+    "key", ["totem.transport", "totem.link_mode", "totem.keyfile", "totem.secauth", "system.state_dir"]
+)
+def test_empty_value_is_not_the_default(key: str, corosync: RealParser) -> None:
+    section, name = key.split(".")
+    check(edited(0, []) + f"{section} {{\n{name}:\n}}\n".encode(), corosync)
+
+
+def test_udp_node_has_an_extra_link(corosync: RealParser) -> None:
+    content = edited(3, []).replace(b"nodeid: 4", b"nodeid: 4\nring1_addr: 10.77.1.4")
+    assert "No multicast address" in corosync.read(content).refusal
+    check(content, corosync)
+
+
 @settings(max_examples=20, derandomize=True)
 @given(files)
 def test_fuzzed_files_are_parsed_like_corosync(corosync: RealParser, content: bytes) -> None:

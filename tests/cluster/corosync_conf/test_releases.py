@@ -35,6 +35,7 @@ def refusal(content: bytes, version: str) -> str:
         (conf("crypto_cipher: aes256", KEY), False, True),
         (conf("crypto_hash: sha1", KEY), True, True),
         (conf("secauth: off"), True, False),
+        (conf("secauth:", KEY), True, False),
         (conf("secauth: on", KEY), True, True),
         (conf("transport: udpu"), True, False),
         (conf("ip_dscp: af41", KEY), True, True),

@@ -68,6 +68,12 @@ def get_string(entries: FileKeys, key: str) -> str | None:
     return None
 
 
+def get_string_or(entries: FileKeys, key: str, default: str) -> str:
+    """Return a key's value, or `default` if the key is missing. To corosync, an empty value is a value."""
+    value = get_string(entries, key)
+    return default if value is None else value
+
+
 def get_number(entries: FileKeys, key: str, default: int) -> int:
     """Return a key's value, or `default` if the key is missing or isn't numeric."""
     entry = entries.get(key)

@@ -146,6 +146,7 @@ def _parse_and_validate(text: bytes, release: Release) -> tuple[ParsedFile, list
     try:
         entries = parsed.read(text).entries
         _check_logging(entries)
+        _check_state_dir(entries)
         nodes = read_nodes(entries)
         check_totem(entries, nodes, release)
         _check_priority(entries)
@@ -211,6 +212,12 @@ def _check_logger(entries: FileKeys, prefix: str, keys: KeyTypes) -> None:
         value = get_string(entries, prefix + key)
         if value is not None and isinstance(kind, Choice) and not kind.accepts(value):
             raise config_error(entries, kind.reason, f"use {kind}", prefix + key)
+
+
+def _check_state_dir(entries: FileKeys) -> None:
+    if get_string(entries, "system.state_dir") == "":
+        remedy = "give state_dir a path, or remove the line"
+        raise config_error(entries, "Cannot chdir to state directory", remedy, "system.state_dir")
 
 
 def _check_priority(entries: FileKeys) -> None:

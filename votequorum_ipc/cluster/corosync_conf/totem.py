@@ -21,7 +21,7 @@ from typing import Final
 from ..config import ConfigurationError
 from .addresses import TotemAddress, parse_address
 from .hints import value_hint
-from .keys import FileKey, FileKeys, config_error, get_number, get_string
+from .keys import FileKey, FileKeys, config_error, get_number, get_string, get_string_or
 from .nodes import NOT_DERIVED, Identification, ListedNode
 from .releases import ENCRYPTED, Release
 from .timers import check_timers
@@ -58,11 +58,11 @@ def crypto(entries: FileKeys, release: Release) -> tuple[str, str]:
     """Return the effective cipher and hash."""
     default_secauth = "on" if release >= ENCRYPTED else "off"
     cipher, digest = "none", "none"
-    if (get_string(entries, "totem.secauth") or default_secauth) == "on":
+    if get_string_or(entries, "totem.secauth", default_secauth) == "on":
         cipher, digest = "aes256", "sha256"
     return (
-        get_string(entries, "totem.crypto_cipher") or cipher,
-        get_string(entries, "totem.crypto_hash") or digest,
+        get_string_or(entries, "totem.crypto_cipher", cipher),
+        get_string_or(entries, "totem.crypto_hash", digest),
     )
 
 
@@ -124,7 +124,7 @@ class _Totem:
         self.entries = entries
         self.nodes = nodes
         self.error = partial(config_error, entries)
-        self.transport = get_string(entries, "totem.transport") or "knet"
+        self.transport = get_string_or(entries, "totem.transport", "knet")
         self.interface_entries = {
             name: entry for name, entry in entries.items() if name.startswith("totem.interface.")
         }
@@ -138,7 +138,7 @@ class _Totem:
         self.binds_to_nodelist = self.addresses_in_nodelist or "totem.interface.0.bindnetaddr" not in entries
 
         default_ip_version = "ipv4" if self.transport == "udp" else "ipv6-4"
-        self._ip_version = get_string(entries, "totem.ip_version") or default_ip_version
+        self._ip_version = get_string_or(entries, "totem.ip_version", default_ip_version)
         self._crypto = crypto(entries, release)
         self._requires_encryption = release >= ENCRYPTED
         self._members: _Members = {}
@@ -176,6 +176,8 @@ class _Totem:
         if digest == "none":
             return
         keyfile = get_string(self.entries, "totem.keyfile")
+        if keyfile == "":
+            raise self.error("Could not open", "give keyfile a path, or remove the line", "totem.keyfile")
         if keyfile and value_hint(keyfile):
             raise self.error(f"Could not open {keyfile}", "", "totem.keyfile")
         key = get_string(self.entries, "totem.key")
@@ -297,7 +299,7 @@ class _Totem:
                 raise self.error(reason, f"give {node} a different nodeid", entry=entry)
 
     def _check_knet_features(self, link_count: int) -> None:
-        mode = get_string(self.entries, "totem.link_mode") or "passive"
+        mode = get_string_or(self.entries, "totem.link_mode", "passive")
         if mode not in _LINK_MODES:
             reason = f'The Knet link mode "{mode}" specified is invalid.  It must be active, passive or rr.'
             raise self.error(reason, "use link_mode: passive", "totem.link_mode")
@@ -408,7 +410,7 @@ class _NodeStartup:
         totem = self._totem
         prefix = f"totem.interface.{number}."
         if totem.transport == "udp":
-            self._check_multicast(number, link)
+            self._check_multicast(number, link, local)
         if link.port == 0:
             reason = f"No multicast port specified for interface {number}"
             if prefix + "mcastport" in totem.entries:
@@ -421,13 +423,18 @@ class _NodeStartup:
             reason = f"Can only set link priority on knet transport type for interface {number}"
             raise totem.error(reason, "remove knet_link_priority", prefix + "knet_link_priority")
 
-    def _check_multicast(self, number: int, link: _Link) -> None:
+    def _check_multicast(self, number: int, link: _Link, local: ListedNode) -> None:
         totem = self._totem
         if link.group is None:
-            # By default, corosync derives the multicast address from the cluster name.
-            is_broadcast = totem.uses_broadcast and number == 0
-            if not is_broadcast and "totem.cluster_name" not in totem.entries:
-                reason = f"No multicast address specified for interface {number}"
+            if totem.uses_broadcast and number == 0:
+                return
+            # By default, corosync derives the multicast address of each local link from the cluster name.
+            reason = f"No multicast address specified for interface {number}"
+            if link.bind is None and number == 0:
+                raise totem.error(reason, f"give {local} a ring0_addr", entry=local.first)
+            if link.bind is None:
+                raise totem.error(reason, "use transport: knet, or keep only one link", "totem.transport")
+            if "totem.cluster_name" not in totem.entries:
                 raise totem.error(reason, "add a cluster_name to the totem section")
             return
         if totem.uses_broadcast:
