@@ -22,10 +22,13 @@ from votequorum_ipc.cluster.corosync_conf.nodes import read_nodes
 from votequorum_ipc.cluster.corosync_conf.totem import check_totem
 from votequorum_ipc.types import NodeInfo
 
-from .edited_files import EDITS, FILES, SAVED_AS, edited
+from .edited_files import EDITS, FILES, SAVED_AS, Edit, edited
 from .real_parser import ADDRESSES, NAMES, RealParser, real_parser
 
-UNRESOLVED = re.compile(r"failed to parse node address '[a-zA-Z][\w-]*'")
+UNRESOLVED = re.compile(
+    r"(failed to parse node|An IPV6 network requires .* for) address '[a-zA-Z][\w-]*'|is not found in /etc/"
+)
+"""Errors for an unknown host, user or group. They may hide a later error that our parser reports."""
 DUPLICATE_NODEID = re.compile(r"Nodeid \d+ appears twice")
 REFERENCE = (3, 1, 7)
 FIGURES = ("node_expected_votes", "quorum", "flags")
@@ -121,6 +124,22 @@ def test_empty_value_is_not_the_default(key: str, corosync: RealParser) -> None:
     check(edited(0, []) + f"{section} {{\n{name}:\n}}\n".encode(), corosync)
 
 
+@pytest.mark.parametrize(
+    ("file", "edits"),
+    [
+        (0, [("add a comment behind a line", 11, 0), ("add a comment behind a line", 16, 0)]),
+        (0, [("write a line in another case", 18, 0), ("replace a value", 11, 39)]),
+        (1, [("replace a value", 28, 29), ("repeat a section", 34, 182), ("replace a value", 9, 150)]),
+        (3, [("repeat a section", 9, 73), ("replace a value", 44, 156)]),
+    ],
+    ids=["no valid address", "two local nodes", "unknown host", "unknown user"],
+)
+def test_first_error_depends_on_the_host(file: int, edits: list[Edit], corosync: RealParser) -> None:
+    content = edited(file, edits)
+    assert corosync.read(content).refusal
+    check(content, corosync)
+
+
 def test_udp_node_has_an_extra_link(corosync: RealParser) -> None:
     content = edited(3, []).replace(b"nodeid: 4", b"nodeid: 4\nring1_addr: 10.77.1.4")
     assert "No multicast address" in corosync.read(content).refusal
@@ -146,7 +165,7 @@ def check(content: bytes, corosync: RealParser) -> None:
     real, ours = corosync.read(content), read(content)
     if isinstance(ours, ConfigurationError):
         assert real.refusal, f"corosync starts, and the reader says: {ours}"
-        reasons = [ours.reason, *errors_on_this_host(content, ours)]
+        reasons = [ours.reason, *errors_of_all_nodes(content)]
         assert any(same_error(reason, real.refusal) for reason in reasons), ours
     elif real.refusal:
         assert depends_on_the_machine(real.refusal, ours), real.refusal
@@ -175,22 +194,18 @@ def same_error(reason: str, log: str) -> bool:
     return ours in said or "error" not in said or UNRESOLVED.search(said) is not None
 
 
-def errors_on_this_host(content: bytes, reported: ConfigurationError) -> list[str]:
-    """Return our errors for the nodes that corosync may run as, if `reported` belongs to another node.
+def errors_of_all_nodes(content: bytes) -> list[str]:
+    """Return each node's startup error.
 
-    If no node can start, the parser reports the error of one of them. corosync reports that of its own host.
+    If no node can start, the parser reports the error of one of them. corosync reports that of the node that
+    it takes for its own host, which may be any of them.
     """
     nodes = []
     with contextlib.suppress(ConfigurationError):
         entries = ParsedFile().read(content).entries
         nodes = read_nodes(entries)
         check_totem(entries, nodes, REFERENCE)
-    here, elsewhere = [], []
-    for node in nodes:
-        if node.startup_error:
-            is_local = bool(node.addresses) and node.addresses[0] in (*ADDRESSES, *NAMES)
-            (here if is_local else elsewhere).append(node.startup_error.reason)
-    return here if reported.reason in elsewhere else []
+    return [node.startup_error.reason for node in nodes if node.startup_error]
 
 
 def ids_depend_on_dns(conf: CorosyncConf) -> bool:
