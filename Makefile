@@ -183,7 +183,7 @@ pyz: $(VENV)/.python
 	$(BIN)/python tools/pyz.py build/pyz dist/votequorum-ipc.pyz
 
 # The sdist's tests without its sources, so that they import the wheel.
-dist: $(VENV)/.installed
+dist: $(VENV)/.installed man
 	rm -rf build/tried dist/*.whl dist/*.tar.gz
 	$(BIN)/python -m hatchling build --directory dist
 	$(PYTHON) -m venv build/tried
