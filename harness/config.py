@@ -152,7 +152,12 @@ class Config:
         return [*pairs, ("device", self.device.section())] if self.device else pairs
 
     def _system(self, state_dir: Path) -> Section:
-        fixed: dict[str, str | int] = {"qb_ipc_type": self.transport, "state_dir": str(state_dir)}
+        fixed: dict[str, str | int] = {
+            "qb_ipc_type": self.transport,
+            "state_dir": str(state_dir),
+            # A daemon that spins at real-time priority stalls the whole machine.
+            "sched_rr": "no",
+        }
         return _pairs(fixed | dict(self.system))
 
     def _allowed(self) -> Section:
