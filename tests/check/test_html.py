@@ -86,7 +86,7 @@ def test_report_is_printed_if_html_write_fails(tmp_path):
 def test_missing_jinja2_suggests_cli_extra(tmp_path, monkeypatch):
     monkeypatch.setattr("votequorum_ipc.cli.check.html.find_spec", lambda _: None)
     result = run("--html", tmp_path / "page.html", write(tmp_path, conf(3)))
-    assert (result.exit_code, "votequorum-ipc[cli]" in result.stderr) == (1, True)
+    assert (result.exit_code, "'.[cli]'" in result.stderr) == (1, True)
 
 
 @pytest.mark.parametrize("first_id", [1, 3_232_235_521])

@@ -123,7 +123,8 @@ def test_missing_cli_extra_is_reported(package: str) -> None:
     code = f"import sys; sys.modules['{package}'] = None; from votequorum_ipc.cli import main; main()"
     result = python(code, "status")
     assert (result.returncode, result.stdout) == (1, "")
-    assert "pip install 'votequorum-ipc[cli]'" in result.stderr
+    assert f"requires {package}" in result.stderr
+    assert "'.[cli]'" in result.stderr
 
 
 def test_library_imports_no_click_or_rich() -> None:

@@ -395,7 +395,8 @@ def test_same_seed_gives_same_mutations(frames: FrameBurst, ring: RingBurst) -> 
 # --- installation ---
 
 
-def test_missing_hypothesis_suggests_pip() -> None:
+def test_missing_hypothesis_names_extra() -> None:
     code = "import sys; sys.modules['hypothesis'] = None; from votequorum_ipc.strategies import valid"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
-    assert "needs hypothesis: pip install 'votequorum-ipc[fuzz]'" in done.stderr
+    assert "requires hypothesis" in done.stderr
+    assert "'.[fuzz]'" in done.stderr

@@ -129,7 +129,7 @@ def test_dumb_terminal_is_refused() -> None:
         assert there.process.wait(DEADLINE) == os.EX_USAGE
 
 
-def test_missing_dependency_prints_pip_command(
+def test_missing_dependency_names_extra(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(live, "find_spec", lambda name: None)
@@ -138,4 +138,4 @@ def test_missing_dependency_prints_pip_command(
         monkeypatch.setattr(stream, "isatty", lambda: True)
     with pytest.raises(SystemExit, match="1"):
         live.run_live(1, None, live=True, demo=False, others={})
-    assert "pip install 'votequorum-ipc[live]'" in capsys.readouterr().err
+    assert "'.[live]'" in capsys.readouterr().err

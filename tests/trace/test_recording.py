@@ -147,7 +147,7 @@ def test_invalid_file_is_rejected_with_reason(tmp_path, change, problem):
 
 def test_missing_dpkt_suggests_cli_extra(monkeypatch):
     monkeypatch.setitem(sys.modules, "dpkt", None)
-    with pytest.raises(NotSupported, match=r"votequorum-ipc\[cli\]"):
+    with pytest.raises(NotSupported, match=r"requires dpkt.*\.\[cli\]"):
         [*read(VERSION_1)]
 
 

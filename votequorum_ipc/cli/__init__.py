@@ -15,6 +15,7 @@ from importlib.util import find_spec
 from typing import Final, NoReturn
 
 from .._process.inherited import restore_signals
+from .._util.extras import missing_package
 
 _REQUIRED_PACKAGES: Final = ("click", "rich")
 
@@ -29,7 +30,7 @@ def main() -> None:
     atexit.register(gc.freeze)  # searching all modules for garbage at exit would only waste time
     for package in _REQUIRED_PACKAGES:
         if find_spec(package) is None:
-            _abort(f"{package} is not installed; run: pip install 'votequorum-ipc[cli]'")
+            _abort(missing_package("this command", package, extra="cli"))
     from .app import app  # requires the cli extra
 
     try:

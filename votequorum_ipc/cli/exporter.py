@@ -11,6 +11,7 @@ from typing import Final
 
 import click
 
+from .._util.extras import missing_package
 from ..errors import InvalidParam
 from ..exporter.certificates import Certificates
 from ..node.overview import ANSWER_SECONDS, Observer
@@ -110,7 +111,7 @@ def command(
         click.echo(files("votequorum_ipc.exporter").joinpath(_BUNDLED_FILES[printed]).read_text(), nl=False)
         return
     if find_spec("prometheus_client") is None:
-        exit_with_error("the exporter requires prometheus_client: pip install 'votequorum-ipc[exporter]'")
+        exit_with_error(missing_package("the exporter", "prometheus_client", extra="exporter"))
     _check_tls_options(tls_cert, tls_key, tls_client_ca)
     if textfile is not None:
         textfile = textfile.resolve()

@@ -8,7 +8,7 @@ start to finish. If you want to write your own check, use these building blocks:
 - `answers` makes a series of library calls and returns the results, so that you can compare two servers.
 - `conversations` turns a recording into steps.
 
-Everything except `attack` and `serving` requires hypothesis: `pip install 'votequorum-ipc[fuzz]'`.
+Everything except `attack` and `serving` requires hypothesis, which the `fuzz` extra installs.
 """
 
 from __future__ import annotations

@@ -10,12 +10,14 @@
 Generated values are frozen dataclasses. A counterexample prints as a Python expression that recreates it, so
 you can paste it into a test. The `cases` module exports every name that such an expression can use.
 
-This package requires hypothesis: `pip install 'votequorum-ipc[fuzz]'`.
+This package requires hypothesis, which the `fuzz` extra installs.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
+
+from .._util.extras import missing_package
 
 try:
     from .attacks import attacks
@@ -54,7 +56,7 @@ except ModuleNotFoundError as error:
         def __getattr__(name: str) -> object:
             if name not in __all__:
                 raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-            raise ImportError(f"{__name__} needs hypothesis: pip install 'votequorum-ipc[fuzz]'")
+            raise ImportError(missing_package(__name__, "hypothesis", extra="fuzz"))
 
 
 __all__ = [

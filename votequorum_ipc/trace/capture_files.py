@@ -13,6 +13,7 @@ from fractions import Fraction
 from pathlib import Path
 from typing import Final
 
+from .._util.extras import missing_package
 from .._util.printing import split_timestamp
 from ..errors import MessageError, NotSupported
 from . import pcapng
@@ -88,9 +89,7 @@ def _pcap_packets(file: _StrictReader) -> Iterator[pcapng.Packet]:
     try:
         import dpkt  # part of the cli extra
     except ImportError:
-        raise NotSupported(
-            "reading a recording requires dpkt; run: pip install 'votequorum-ipc[cli]'"
-        ) from None
+        raise NotSupported(missing_package("reading a recording", "dpkt", extra="cli")) from None
 
     try:
         reader = dpkt.pcap.Reader(file)

@@ -6,6 +6,7 @@ from collections.abc import Collection
 from importlib.util import find_spec
 from pathlib import Path
 
+from ..._util.extras import missing_package
 from ..common import print_error
 from .results import Result
 
@@ -13,7 +14,7 @@ from .results import Result
 def write_page(result: Result, file: Path, accepted: Collection[str]) -> bool:
     """Write the page to `file`. On failure, print an error and return False."""
     if find_spec("jinja2") is None:
-        print_error("--html requires jinja2; run: pip install 'votequorum-ipc[cli]'", "check")
+        print_error(missing_package("--html", "jinja2", extra="cli"), "check")
         return False
     from ...check.page import page  # requires jinja2
 

@@ -10,6 +10,7 @@ from importlib.util import find_spec
 
 import click
 
+from ..._util.extras import missing_package
 from ...node.overview import Observer
 from ...node.watch import watch_quorum
 from ..common import exit_with_error
@@ -36,7 +37,7 @@ def run_live(
         raise click.UsageError("--address cannot be combined with --demo")
     _check_terminal()
     if find_spec("textual") is None:
-        exit_with_error("monitor --live requires textual: pip install 'votequorum-ipc[live]'")
+        exit_with_error(missing_package("monitor --live", "textual", extra="live"))
 
     # Import these lazily, because they pull in textual and trio.
     from ...live.app import LiveApp, run_on_terminal
