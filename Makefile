@@ -1,8 +1,10 @@
 # Everyday targets:
 #
 # make demo          show calls, events, a quorum device and a frame on a simulated cluster
-# make test          install what is needed, then lint, type-check and run all tests; about five minutes
-#                    As root, this installs Debian packages; INSTALL_PACKAGES=0 turns that off.
+# make test          install what is needed, then lint, type-check and test every feature; about four minutes
+#                    As root, this installs corosync's Debian packages; INSTALL_PACKAGES=0 turns that off.
+# make test-all      the same, plus exhaustive sweeps and third-party integrations; about ten minutes
+#                    As root, this also installs Prometheus, Redis, tshark and systemd.
 # make quick         test the clients and the protocol; needs no corosync; about 30 seconds
 # make lint          run ruff, mypy and import-linter
 # make format        fix and format the sources with ruff
@@ -20,6 +22,7 @@
 #
 # Longer test runs:
 #
+# make test-extended only the tests that `make test-all` adds to `make test`
 # make lowest        a subset of the tests, with the lowest versions that pyproject.toml allows
 # make model-check   the tests marked `thorough`, and 2,000 scenarios of the quorum model against corosync
 # make soak          HISTORIES=10000 simulated histories (about an hour), then MINUTES=60 of faults on real nodes
@@ -69,23 +72,30 @@ LOWEST_TESTS := tests/against_corosync/test_c_headers.py tests/ipc/test_connecti
 	tests/ipc/test_waiting.py tests/cli/test_app.py tests/cli/serve/test_console.py tests/daemon/test_server.py \
 	tests/test_retry.py tests/test_types.py
 
-.PHONY: help demo test tests quick lint format generate docs clean coverage bench pages man pictures lowest \
-	model-check soak system-calls staleness campaigns planted-bugs mutants compat dist deb pyz deps
+.PHONY: help demo test test-all test-extended tests quick lint format generate docs clean coverage bench \
+	pages man pictures lowest model-check soak system-calls staleness campaigns planted-bugs mutants compat \
+	dist deb pyz deps deps-minimal
 
 test: tests lint pages
 
 help:
 	@sed -e '/^$$/Q' -e 's/^# \{0,1\}//' Makefile
 
-tests: $(VENV)/.installed deps
+tests: $(VENV)/.installed deps-minimal
 	@# In a fresh checkout each worker would compile all modules.
 	@test -d tests/__pycache__ || $(BIN)/python -m pytest --collect-only -qq > /dev/null || true
+	$(PYTEST) -m "not extended" $(PYTEST_ARGS)
+
+test-all: lint pages deps
 	$(PYTEST) $(PYTEST_ARGS)
+
+test-extended: $(VENV)/.installed deps
+	$(PYTEST) -m extended $(PYTEST_ARGS)
 
 quick: $(VENV)/.installed-test
 	$(PYTEST) --quiet -m "$(QUICK_MARKERS)" $(QUICK_TESTS) $(PYTEST_ARGS)
 
-lowest: $(VENV)-lowest/.installed deps
+lowest: $(VENV)-lowest/.installed deps-minimal
 	tools/with-namespaces $(VENV)-lowest/bin/python -m pytest --numprocesses $(WORKERS) $(LOWEST_TESTS) $(PYTEST_ARGS)
 
 demo: $(VENV)/.installed-cli
@@ -192,7 +202,11 @@ dist: $(VENV)/.installed man
 	rm -r build/tried/votequorum_ipc build/tried/votequorum_ipc_pytest.py
 	cd build/tried && bin/python -m pytest $(LOWEST_TESTS) $(PYTEST_ARGS)
 
-deps:
+deps-minimal:
+	@tools/install-test-deps --minimal
+
+# The prerequisite keeps a parallel make from running apt-get twice at the same time.
+deps: deps-minimal
 	@tools/install-test-deps
 
 $(VENV)/.installed-cli: $(VENV)/.python pyproject.toml

@@ -20,6 +20,8 @@ from fuzz.findings import findings
 from harness.host import ROOT
 from votequorum_ipc.testing import simulated_cluster_in_process
 
+pytestmark = pytest.mark.extended
+
 UNITS = {
     "votequorum-qdevice@.service": ROOT / "contrib/votequorum-qdevice@.service",
     "votequorum-run@.service": ROOT / "contrib/votequorum-run@.service",

@@ -137,6 +137,7 @@ async def compare(client, batch):
         assert await events_so_far(handle) == sequential_events
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("client", OPERATIONS, ids=lambda client: client.__name__)
 @settings(
     suppress_health_check=[HealthCheck.function_scoped_fixture], max_examples=settings().max_examples // 2

@@ -170,6 +170,7 @@ async def test_fragments_are_dropped_if_sender_leaves(any_daemon: AnyDaemon) -> 
             assert await cpg.next_event() == CpgMessage("group", OTHER, b"whole")
 
 
+@pytest.mark.extended
 @all_backends(without={"blocking": TASKS})
 async def test_large_message_survives_membership_changes(any_daemon: AnyDaemon) -> None:
     """A membership change interrupts a fragmented message, which must then be sent again."""

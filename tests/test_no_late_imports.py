@@ -12,6 +12,8 @@ from harness.backends import LOOPS_IMPORTED, WATCH_IMPORTS
 from harness.waiting import DEADLINE
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster_in_thread
 
+pytestmark = pytest.mark.extended
+
 PRELUDE = """
 import logging, os, sys
 import votequorum_ipc as v

@@ -79,6 +79,7 @@ def upgraded(directory: Path, *arguments: str) -> Iterator[Program]:
             process.kill()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("program", PROGRAMS)
 def test_program_survives_upgrade_of_this_package(program: str, tmp_path: Path) -> None:
     before, after, without, with_quorum = PROGRAMS[program]
@@ -122,6 +123,7 @@ def test_exporter_reconnects_after_upgrade(tmp_path: Path) -> None:
                 cluster.up(1)
 
 
+@pytest.mark.extended
 def test_supervisor_keeps_working_after_package_upgrade(tmp_path: Path) -> None:
     """If `run` is killed, its supervisor notifies the other nodes that the command has stopped."""
     run = ["-m", "votequorum_ipc", "run", "--lock", "web", "--stop-within", "1"]

@@ -84,6 +84,7 @@ PYTEST_ANYIO = ("-p", "anyio.pytest_plugin")
 EXAMPLES = re.findall(r"```python\n(.*?)```", (ROOT / "docs" / "simulator.md").read_text(), re.DOTALL)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("tests", "options"),
     [

@@ -44,7 +44,13 @@ def vqsim_available() -> None:
         skip_unavailable(f"corosync-vqsim: {reason}")
 
 
-@pytest.mark.parametrize("name", CONFIGS)
+@pytest.mark.parametrize(
+    "name",
+    [
+        pytest.param(name, marks=() if name == "a careless device" else pytest.mark.extended)
+        for name in CONFIGS
+    ],
+)
 def test_vqsim_confirms_counterexamples(name: str, capsys: pytest.CaptureFixture[str]) -> None:
     config, device, faults = CONFIGS[name]
     report = check(config, device=device, bounds=Bounds(faults=faults))

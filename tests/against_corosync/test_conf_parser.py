@@ -146,6 +146,7 @@ def test_udp_node_has_an_extra_link(corosync: RealParser) -> None:
     check(content, corosync)
 
 
+@pytest.mark.extended
 @settings(max_examples=20, derandomize=True)
 @given(files)
 def test_fuzzed_files_are_parsed_like_corosync(corosync: RealParser, content: bytes) -> None:

@@ -237,6 +237,7 @@ async def test_simulated_qdevice_matches_corosync(
             await compare_settled(real, host, *shown)
 
 
+@pytest.mark.extended
 @each_transport
 async def test_simulated_partition_matches_corosync(
     start_cluster: StartCluster, host: Host, transport: Transport

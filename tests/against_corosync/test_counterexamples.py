@@ -21,7 +21,7 @@ from votequorum_ipc.cluster import ClusterConfig, DeviceConfig, TieBreaker
 from votequorum_ipc.errors import CsError
 from votequorum_ipc.types import RingId
 
-pytestmark = [pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.timeout(180), pytest.mark.extended]
 
 WINDOW = 3000
 """The last_man_standing window in milliseconds. It is long enough to create and detect a partition."""

@@ -17,7 +17,7 @@ from votequorum_ipc.check import DeviceKind, Verdict, check
 from votequorum_ipc.check.events import Network
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(180), pytest.mark.extended]
 
 SUBNET = "203.0.113"
 """The network to corosync-qnetd (TEST-NET-3 of RFC 5737). It stays up when the cluster's network splits."""

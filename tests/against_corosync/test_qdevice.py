@@ -141,6 +141,7 @@ async def first_quorate(nodes: dict[int, Watch], *among: int) -> int:
             await trio.sleep(0.005)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("name", "signals"),
     [
@@ -305,6 +306,7 @@ def casts(process: subprocess.Popen[str], count: int) -> list[tuple[float, float
     raise AssertionError("the voter has ended")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("how", ["killed", "stopped", "hangs"])
 async def test_silent_device_vote_expires(start_daemon: StartDaemon, how: str) -> None:
     """The vote expires after quorum.device.timeout."""
@@ -425,6 +427,7 @@ async def test_corosync_rejects_stale_ring_id(pair: Cluster) -> None:
         await voter.cast(False)
 
 
+@pytest.mark.extended
 async def test_device_votes_after_each_membership_change(pair: Cluster) -> None:
     rings: set[RingId | None] = set()
 
@@ -449,6 +452,7 @@ async def test_device_votes_after_each_membership_change(pair: Cluster) -> None:
     assert len(rings) >= 5
 
 
+@pytest.mark.extended
 async def test_device_can_start_during_membership_change(pair: Cluster) -> None:
     """The device starts while corosync waits for a poll from its killed predecessor.
 

@@ -148,6 +148,7 @@ def predicted_steps(model: DeviceModel, last: StoryStep) -> Iterator[StoryStep]:
         yield step_with(model, DeviceReturns(()), rings, votes)
 
 
+@pytest.mark.extended
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("tie_breaker", ["lowest", pytest.param("2", marks=pytest.mark.thorough)])
 @pytest.mark.parametrize(
@@ -203,6 +204,7 @@ def test_two_nodes_get_only_predicted_votes(kind: str, steps: int, tmp_path: Pat
             assert len(rings) < 2 or len(votes) < 2
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("wait_for_all", [False, pytest.param(True, marks=pytest.mark.thorough)])
 @pytest.mark.parametrize(
     ("kind", "nodes", "votes", "splits"),

@@ -26,6 +26,8 @@ from tests.conftest import StartCluster, StartDaemon
 from tests.daemon.events import delivered
 from votequorum_ipc import CsError, Quorum, RingId, TrackFlags, Votequorum
 
+pytestmark = pytest.mark.extended
+
 Transport = Literal["shm", "socket"]
 Draw = random.Random
 Call = Callable[["Subject"], Awaitable[Any]]

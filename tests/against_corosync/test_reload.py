@@ -79,6 +79,7 @@ def load(daemon: Daemon, config: Config) -> None:
     daemon.run(["corosync-cfgtool", "-R"], check=True)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("device", [False, True], ids=["", "with a device"])
 @pytest.mark.parametrize("sequence", SEQUENCES)
 async def test_reload_matches_corosync(

@@ -118,11 +118,13 @@ WRITTEN = {
 }
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("scenario", WRITTEN.values(), ids=WRITTEN.keys())
 def test_fixed_scenarios_match_vqsim(scenario: Scenario) -> None:
     check(scenario, {Verdict.AGREES})
 
 
+@pytest.mark.extended
 @settings(max_examples=15, deadline=None, suppress_health_check=list(HealthCheck))
 @given(scenarios())
 def test_random_scenarios_match_vqsim(scenario: Scenario) -> None:

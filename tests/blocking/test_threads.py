@@ -303,6 +303,7 @@ print(results.count(True), len(events), cluster_status(timeout=60).quorate)
 """
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("library", "imported"),
     [

@@ -63,6 +63,7 @@ def test_second_search_stays_within_bounds(monkeypatch: pytest.MonkeyPatch) -> N
     assert second.bounds.seconds <= max(0, first.bounds.seconds - first.seconds)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("nodes", "tie_breaker"), [(3, TieBreaker.LOWEST), *product([3, 4, 5, 8, 9], [TieBreaker.NONE])]
 )

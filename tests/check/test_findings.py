@@ -189,6 +189,7 @@ def summary(config: ClusterConfig, device: DeviceKind | None) -> list[object]:
     return [verdicts, report.cold_start, [str(one) for one in report.fatal_sets]]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", MUTATIONS)
 def test_checker_detects_injected_votequorum_bugs(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     change, config, device = MUTATIONS[name]

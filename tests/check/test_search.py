@@ -108,6 +108,7 @@ each_config = pytest.mark.parametrize(
 )
 
 
+@pytest.mark.extended
 @each_config
 def test_optimized_search_misses_no_states(name: str) -> None:
     search, plain = searched(name), searched(name, reduce=False)
@@ -116,6 +117,7 @@ def test_optimized_search_misses_no_states(name: str) -> None:
     assert search.seen <= plain.seen
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("walks", [2, pytest.param(15, marks=pytest.mark.thorough)])
 @pytest.mark.parametrize("name", CONFIGS)
 def test_explored_paths_can_be_replayed_in_simulator(name: str, walks: int) -> None:
@@ -195,6 +197,7 @@ def test_replay_detects_wrong_counterexample() -> None:
         list(replay(CONFIGS["two_node"][0], (*before, wrong)))
 
 
+@pytest.mark.extended
 @each_config
 def test_search_misses_no_reachable_cluster_state(name: str) -> None:
     """Every state on a random walk must have been found by the search."""

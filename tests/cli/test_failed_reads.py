@@ -130,6 +130,7 @@ COMMANDS = {
 }
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 @all_situations
 @pytest.mark.parametrize(("command", "unknown"), COMMANDS.items())
@@ -172,6 +173,7 @@ META_METRICS = (
 )
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("situation", SITUATIONS)
 @pytest.mark.parametrize("fault", FAULTS.values(), ids=FAULTS)
 async def test_samples_are_the_same_or_absent(situation: str, fault: Fault) -> None:

@@ -98,6 +98,7 @@ def test_exit_status_is_2_if_a_link_is_down(
     ]
 
 
+@pytest.mark.extended
 def test_link_with_unusable_mtu_is_reported_as_down(start_cluster: StartCluster) -> None:
     pair = start_cluster(PAIR)
     pair.discard()  # knet measures again only after half a minute
@@ -217,6 +218,7 @@ def test_warns_if_links_contradict_membership(links: list[Link], node: str | Non
     assert all(node in remark for remark in remarks if node)
 
 
+@pytest.mark.extended
 def test_links_appear_in_status_and_monitor(start_cluster: StartCluster, tmp_path: Path) -> None:
     pair = start_cluster(PAIR)
     links(pair[1], True, True)

@@ -196,6 +196,7 @@ def test_monitor_reports_change_in_node_votes(stable_cluster: Cluster, tmp_path:
         assert (last["total_votes"], last["quorum"]) == (5, 3)
 
 
+@pytest.mark.extended
 def test_membership_is_reported_during_sync(start_cluster: StartCluster, tmp_path: Path) -> None:
     """While the cluster waits for a quorum device, quorum is reported as unknown."""
     # If the wait ended by timeout, the device would be dead, and the lines would differ.

@@ -86,6 +86,7 @@ def test_commands_report_that_nodes_are_synchronizing(
     eventually(lambda: any(map(pair.search, status(cluster[2]).get("remarks", ()))))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("votes", "quorate", "code"), [(1, "true", 0), (3, "false", 2)])
 def test_status_waits_for_device_vote(
     start_cluster: StartCluster, votes: int, quorate: str, code: int

@@ -105,6 +105,7 @@ def test_corosync_restart_does_not_stop_command(cluster: SimulatedClusterProxy) 
         assert (run.remaining_stdout(), run.exit_code()) == ("", 128 + signal.SIGTERM)
 
 
+@pytest.mark.extended
 def test_command_stops_if_corosync_stays_down(cluster: SimulatedClusterProxy) -> None:
     shorten_timeouts(cluster)
     with Run(cluster.address(1), "--", "sleep", "1000") as run:
@@ -195,6 +196,7 @@ def test_systemd_is_notified_even_without_quorum(cluster: SimulatedClusterProxy,
             assert manager.recv(1000) == b"STOPPING=1"
 
 
+@pytest.mark.extended
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="systemd is not installed")
 @pytest.mark.parametrize("path", ["contrib/votequorum-run@.service", "examples/run/nightly.service"])
 def test_systemd_unit_is_valid(tmp_path: Path, path: str) -> None:

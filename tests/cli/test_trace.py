@@ -161,6 +161,7 @@ def tshark_with_lua(tmp_path_factory):
         pytest.skip("this tshark does not run Lua scripts for this user")
 
 
+@pytest.mark.extended
 def test_wireshark_dissects_fields(tmp_path, tshark_with_lua):
     script = tmp_path / "corosync.lua"
     script.write_text(CliRunner().invoke(app, ["trace", "--dissector"]).output)
@@ -175,6 +176,7 @@ def test_wireshark_dissects_fields(tmp_path, tshark_with_lua):
     assert "Lua" not in done.stderr
 
 
+@pytest.mark.extended
 def test_wireshark_dissects_large_message(tmp_path, tshark_with_lua):
     """The message exceeds Wireshark's packet size limit."""
     script = tmp_path / "corosync.lua"
@@ -202,6 +204,7 @@ def test_wireshark_dissects_large_message(tmp_path, tshark_with_lua):
     assert done.stdout.splitlines()[1:] == ["mcast request", "request, continued", "mcast request"]
 
 
+@pytest.mark.extended
 def test_wireshark_dissects_any_libqb_service(tmp_path, tshark_with_lua):
     script = tmp_path / "corosync.lua"
     script.write_text(CliRunner().invoke(app, ["trace", "--dissector"]).output)

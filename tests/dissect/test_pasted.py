@@ -259,6 +259,7 @@ def test_hexdump_with_huge_offset_does_not_exhaust_memory():
     assert sum(len(each.data) for each in found) < MAX_BYTES
 
 
+@pytest.mark.extended
 @given(st.text(alphabet=st.sampled_from("0189abcfx*:|>… \\'\"\n\t,b=()sendrecv"), max_size=200) | st.text())
 def test_fuzzed_text_does_not_crash(text):
     with contextlib.suppress(MessageError):

@@ -14,6 +14,8 @@ import pytest
 from harness.host import ROOT
 from tests.docs.pages import PAGES
 
+pytestmark = pytest.mark.extended
+
 pytest.importorskip("mypy")
 
 TRIO = """

@@ -55,6 +55,7 @@ def test_example_keeps_a_single_leader_if_a_node_hangs():
     assert leaders_under(NAIVE + FIX, [("pause", 1)]) == {1}
 
 
+@pytest.mark.extended
 def test_example_has_two_leaders_unless_new_leader_waits():
     """Detecting a hang is not enough: two leaders remain if the majority restarts."""
     majority_restarts = [("partition", (1,)), ("kill", 2), ("kill", 3), ("up", 2), ("up", 3)]

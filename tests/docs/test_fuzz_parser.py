@@ -20,6 +20,7 @@ def load(source):
     return names
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", ["test_malformed_message", "test_any_input"])
 def test_parser_bug_is_found(name):
     with pytest.raises(struct.error):

@@ -158,6 +158,7 @@ def test_example_script_reports_quorum(served: Served) -> None:
     assert (done.stdout, done.stderr, done.returncode) == ("quorate\n", "", 0)
 
 
+@pytest.mark.extended
 def test_example_fails_without_quorum_provider(start_daemon) -> None:
     """Such a daemon claims to be quorate, even on an isolated node."""
     daemon = start_daemon(Config(provider=None))
@@ -210,6 +211,7 @@ def test_alert_example_sends_mail(served: Served, tmp_path: Path) -> None:
     ]
 
 
+@pytest.mark.extended
 def test_device_example_exits_1_without_corosync(host: Host, tmp_path: Path) -> None:
     done = run(host, sys.executable, "-c", block("../quorum-devices"), str(tmp_path / "lock"))
     assert done.stderr.startswith("the device cannot vote: corosync is not running here")
@@ -224,6 +226,7 @@ def test_status_command_shows_who_holds_the_lease(served: Served, tmp_path: Path
     assert on_host(served.host, "qdevice", "unregister").returncode == 0
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("page", "program"),
     [

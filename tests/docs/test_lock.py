@@ -9,10 +9,14 @@ import signal
 import sys
 from pathlib import Path
 
+import pytest
+
 from harness.host import ROOT, Host
 from harness.waiting import eventually
 from votequorum_ipc.blocking import Cmap
 from votequorum_ipc.types import ValueType
+
+pytestmark = pytest.mark.extended
 
 
 def test_lock_example_runs_on_one_node(real_corosync: None, tmp_path: Path) -> None:

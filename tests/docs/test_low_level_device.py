@@ -75,6 +75,7 @@ Votequorum.qdevice_poll = interrupted_poll
 """
 
 
+@pytest.mark.extended
 def test_interrupt_during_poll_unregisters_device(start_daemon):
     node = start_daemon(Config(device=Device(votes=1)))
     node.run([sys.executable, "-c", INTERRUPT_FIRST_POLL + PROGRAM], check=True)
@@ -96,6 +97,7 @@ Votequorum.qdevice_register = interrupted_registration
 """
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("example", ["low_level_device.py", "votequorum_client.py"])
 def test_interrupted_registration_is_removed(start_daemon, example):
     node = start_daemon(Config(device=Device(votes=1)))
@@ -119,6 +121,7 @@ Votequorum.qdevice_register = rejected_registration
 """
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("example", ["low_level_device.py", "votequorum_client.py"])
 def test_rejected_copy_leaves_registration(start_daemon, example):
     """If two copies register concurrently, corosync rejects one, which must not unregister the other."""
@@ -138,6 +141,7 @@ def crash(node):
     node.kill()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("fault", [crash, unregister])
 def test_error_in_nursery_is_reported(start_daemon, fault):
     node = start_daemon(Config(device=Device(votes=1)))
@@ -149,6 +153,7 @@ def test_error_in_nursery_is_reported(start_daemon, fault):
     assert process.returncode == 1
 
 
+@pytest.mark.extended
 def test_error_outside_nursery_is_reported(start_daemon):
     node = start_daemon(Config(device=Device(votes=1)))
     with node.namespace(), Votequorum.initialize() as vq:

@@ -112,6 +112,7 @@ def running_device(daemon: Daemon, block: int) -> Iterator[subprocess.Popen[str]
             program.kill()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("block", "number", "code"),
     [(0, signal.SIGINT, None), (1, signal.SIGTERM, 0), (2, signal.SIGTERM, 0)],
@@ -128,6 +129,7 @@ def test_clean_exit_withdraws_vote(
         assert REGISTERED.name not in flags(daemon)
 
 
+@pytest.mark.extended
 def test_vote_remains_after_unhandled_sigterm(start_daemon: StartDaemon) -> None:
     """The minimal example has no SIGTERM handler, so it cannot unregister."""
     daemon = start_daemon(Config(device=Device(model="votequorum-ipc")))
@@ -137,6 +139,7 @@ def test_vote_remains_after_unhandled_sigterm(start_daemon: StartDaemon) -> None
         assert {REGISTERED.name, CAST.name} <= {*flags(daemon)}
 
 
+@pytest.mark.extended
 def test_polling_example_raises_if_corosync_dies(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(device=Device(model="votequorum-ipc")))
     with running_device(daemon, 3) as program:

@@ -95,6 +95,7 @@ def _pages(directory: Path) -> Iterator[tuple[str, str]]:
         yield name, str(directory / f"{name}.1")
 
 
+@pytest.mark.extended
 def test_man_pages_have_no_warnings(man_pages: Path) -> None:
     if shutil.which("man") is None:
         pytest.skip("man is not installed")
@@ -107,6 +108,7 @@ def test_man_pages_have_no_warnings(man_pages: Path) -> None:
         assert "\nSYNOPSIS\n" in shown.stdout, name
 
 
+@pytest.mark.extended
 def test_man_pages_have_whatis_entry(man_pages: Path) -> None:
     if shutil.which("lexgrog") is None:
         pytest.skip("lexgrog, of man-db, is not installed")

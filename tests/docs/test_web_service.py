@@ -17,6 +17,8 @@ from harness.config import Config
 from harness.host import ROOT
 from harness.waiting import DEADLINE, eventually
 
+pytestmark = pytest.mark.extended
+
 FASTAPI_GUIDE, FLASK_GUIDE = re.findall(
     r"```python\n(.*?)```", (ROOT / "docs" / "howto" / "web-service.md").read_text(), re.DOTALL
 )

@@ -111,6 +111,7 @@ def _metrics_of(overview: Overview) -> Scrape:
 HOURS = 16 * 3600.0
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", range(2))
 async def test_quorate_metric_matches_simulator_state(seed: int) -> None:
     """Apply random faults for 16 virtual hours. Only a synchronizing node may report unknown."""
@@ -190,6 +191,7 @@ async def _register_and_poll(cluster: SimulatedCluster, vote: bool) -> None:
             await device.qdevice_poll("witness", int(vote), RingId(ring_id.nodeid, ring_id.seq))
 
 
+@pytest.mark.extended
 def test_failed_link_and_hung_daemon_are_reported(
     start_cluster: StartCluster,
 ) -> None:
@@ -345,6 +347,7 @@ def test_port_in_use_exits_1() -> None:
     assert (result.returncode, result.stderr.count("\n")) == (1, 1)
 
 
+@pytest.mark.extended
 @pytest.mark.skipif(
     shutil.which("promtool") is None, reason="promtool, of Debian's prometheus, is not installed"
 )

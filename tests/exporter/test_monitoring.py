@@ -44,6 +44,7 @@ def test_alerts_and_dashboard_use_known_metrics() -> None:
     assert used <= known
 
 
+@pytest.mark.extended
 @needs_prometheus
 @pytest.mark.parametrize(("what", "file"), [("check", "alerts.yml"), ("test", "alerts_test.yml")])
 def test_promtool_accepts_alert_rules(what: str, file: str) -> None:
@@ -156,6 +157,7 @@ def _run_outage_scenario(cluster: SimulatedCluster, directory: Path) -> dict[str
             }
 
 
+@pytest.mark.extended
 async def test_dashboard_sample_data_has_outages(monkeypatch: pytest.MonkeyPatch) -> None:
     """The data for the dashboard screenshot includes a loss of quorum and a corosync outage."""
     monkeypatch.setattr(day, "STEP", 3600)
@@ -168,6 +170,7 @@ async def test_dashboard_sample_data_has_outages(monkeypatch: pytest.MonkeyPatch
     assert {*range(24)} - {*hours} == {21}
 
 
+@pytest.mark.extended
 @needs_prometheus
 async def test_every_dashboard_query_returns_data(tmp_path: Path) -> None:
     """Every dashboard expression must return data after a quorum loss, an outage and a recovery."""

@@ -24,6 +24,8 @@ from votequorum_ipc.node.overview import Observer, Overview
 
 from .prometheus import DIRECTORY, needs_prometheus
 
+pytestmark = pytest.mark.extended
+
 _PAIR = (Node(1), Node(2))
 KINDS = {
     "two nodes": Config(_PAIR, quorum={"two_node": 1}, totem=SLOW_TOTEM),

@@ -33,6 +33,8 @@ from votequorum_ipc.strategies.mutations import mutation_sites
 from votequorum_ipc.strategies.steps import Close
 from votequorum_ipc.wire import cmap
 
+pytestmark = pytest.mark.extended
+
 FINDINGS = (ROOT / "fuzz/findings/README.md").read_text()
 
 OUTCOMES = {

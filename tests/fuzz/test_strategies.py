@@ -257,6 +257,7 @@ def test_shutdown_requests_are_not_generated(steps: tuple[Step, ...]) -> None:
     assert not {step.data[:4] for step in steps if isinstance(step, Send)} & {KILLNODE, TRYSHUTDOWN}
 
 
+@pytest.mark.extended
 @given(attacks(damage=False))
 @some
 def test_attacks_can_leave_the_transport_undamaged(steps: tuple[Step, ...]) -> None:
@@ -362,6 +363,7 @@ def test_pretty_printed_case_can_be_evaluated(case: Any) -> None:
     assert eval(printer.getvalue(), vars(cases)) == case
 
 
+@pytest.mark.extended
 @given(ANY)
 @many
 def test_repr_of_generated_input_round_trips(case: Any) -> None:
@@ -384,6 +386,7 @@ def test_enum_repr_can_be_evaluated() -> None:
     assert eval(repr(Act.LATE), vars(cases)) is Act.LATE
 
 
+@pytest.mark.extended
 @given(frame_bursts(), ring_bursts())
 @some
 def test_same_seed_gives_same_mutations(frames: FrameBurst, ring: RingBurst) -> None:

@@ -42,6 +42,7 @@ def run(target: Target, session: Session, seed: int, examples: int) -> None:
         pytest.xfail(f"found in corosync, with seed {seed}: {str(failure).splitlines()[0]}")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("seed", "share"),
     [

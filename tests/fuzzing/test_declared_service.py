@@ -71,6 +71,7 @@ FIELDS = {
 }
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("kind", FIELDS)
 def test_generated_fields_round_trip(kind):
     service = wire.ServiceMessages("service")
@@ -214,6 +215,7 @@ def test_counterexample_is_printed_as_valid_python():
     assert pretty(Connect(0, wire.cmap.MESSAGES)) == "Connect(0, 'cmap')"
 
 
+@pytest.mark.extended
 def test_fuzzer_never_sends_excluded_requests():
     def shuts_down(steps):
         return any(data[:4] == struct.pack("=i", 3) for data in sent(steps))
@@ -245,6 +247,7 @@ def test_invalid_fuzz_settings_are_rejected(hints, message):
         attacks(services=[store_with(**hints)])
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", [3, pytest.param(6, marks=pytest.mark.thorough)])
 def test_shrinking_drops_irrelevant_requests(seed):
     counter = wire.ServiceMessages("counter")

@@ -63,6 +63,7 @@ def test_getinfo_fails_if_server_closes_after_connect(client, transport):
     assert "getinfo failed with 2" in output(client, fault, transport=transport)
 
 
+@pytest.mark.extended
 def test_strategy_can_generate_early_disconnect():
     scripts = server_scripts("shm", services=["votequorum"], damage=False)
     fault = Fault("votequorum", "connection response", Act.ANSWER_LAST)

@@ -75,6 +75,7 @@ def test_pause_beyond_timeout_fails_healthy_run(client):
     assert "the server was healthy" in failure.value.__notes__[0]
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 @pytest.mark.parametrize("mode", ["events", "slow-exit"])
 def test_healthy_run_ends_an_event_loop(client, mode):
@@ -89,6 +90,7 @@ def test_event_loop_ends_without_a_timeout(client, monkeypatch):
     assert check_client([client, "events"], HEALTHY, timeout=math.inf).returncode == 0
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 def test_polling_client_is_fuzzed_and_ended(client):
     assert check_client([client, "polls"], HEALTHY, timeout=4).returncode == 0

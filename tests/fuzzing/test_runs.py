@@ -88,6 +88,7 @@ def is_bad(case):
     return sum(map(bool, case)) >= 20
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("has_unique_command", [False, True])
 @pytest.mark.parametrize("kind", ["hangs", "crashes"])
 def test_failure_is_reported_within_a_minute(program, kind, has_unique_command, capsys):
@@ -105,6 +106,7 @@ def test_failure_is_reported_within_a_minute(program, kind, has_unique_command, 
     assert capsys.readouterr() == ("", "")
 
 
+@pytest.mark.extended
 def test_own_assertion_is_reported_within_a_minute(program):
     times = []
 
@@ -120,6 +122,7 @@ def test_own_assertion_is_reported_within_a_minute(program):
     assert times[-1] - times[0] < 60
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("limit", [0, 0.5, 1, 2, 3, 5, 8])
 def test_hang_is_reported_at_any_deadline(program, monkeypatch, limit):
     monkeypatch.setattr(runs, "SLOW_SHRINK_LIMIT", limit)
@@ -202,6 +205,7 @@ check()
 """
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "removal",
@@ -284,6 +288,7 @@ check()
 """
 
 
+@pytest.mark.extended
 def test_interrupt_prints_smallest_failing_case():
     done = subprocess.run([sys.executable, "-c", INTERRUPTED], capture_output=True, text=True, check=False)
     *_, heading, case = done.stderr.splitlines()

@@ -80,6 +80,7 @@ def ring_seq(daemon: Daemon) -> int:
     return status.ring_id[1]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("change", ["votes", "death", "client"])
 def test_shared_daemon_is_reset_between_tests(change: str, request: pytest.FixtureRequest) -> None:
     pool = request.getfixturevalue("daemon_pool")
@@ -102,6 +103,7 @@ def test_shared_daemon_is_reset_between_tests(change: str, request: pytest.Fixtu
         client.finalize()
 
 
+@pytest.mark.extended
 async def test_cluster_partition_and_heal(cluster3: Cluster) -> None:
     cluster3.isolate(3)
     await cluster3.until_agreed()
@@ -129,6 +131,7 @@ def test_shared_cluster_is_reset_between_tests(cluster3: Cluster, request: pytes
     ] * 3
 
 
+@pytest.mark.extended
 def test_two_node_option_keeps_both_halves_quorate(start_cluster: StartCluster) -> None:
     pair = start_cluster(Config(nodes=(Node(1), Node(2)), quorum={"two_node": 1, "wait_for_all": 0}))
     pair.isolate(2)

@@ -162,6 +162,7 @@ async def test_cancelled_connect_leaks_nothing(any_daemon: AnyDaemon, woken: boo
     assert await check_cancelled_connect(partial(cancel_at_each_checkpoint, woken=woken))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("woken", [False, True])
 @pytest.mark.parametrize("name", EVENT_READERS)
 @pytest.mark.parametrize("here", [0, 2])

@@ -29,6 +29,7 @@ async def test_wall_clock_jumps_are_ignored(daemon: Daemon, monkeypatch: pytest.
         assert (await handle.getinfo()).node_id == 1
 
 
+@pytest.mark.extended
 @pytest.mark.usefixtures("real_corosync")
 async def test_watcher_works_after_49_days_of_uptime(
     tmp_path: Path,

@@ -122,18 +122,21 @@ STEPS = [
 ]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("step", STEPS)
 @pytest.mark.parametrize("scenario", [use_blocking_handle, use_two_connections])
 def test_fork_during_blocking_use(daemon, sweep, scenario, step):
     assert sweep(scenario, step) > 500 // step
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("step", STEPS)
 def test_fork_during_async_use(shm_daemon, sweep, step):
     with asyncio.Runner() as runner:
         assert sweep(lambda: runner.run(use_async_handle()), step) > 500 // step
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 def test_fork_during_failed_connect(shm_daemon, sweep):
     """To explain the failure, the library reads files in /proc and looks for corosync's other services."""
@@ -334,6 +337,7 @@ HOLDERS = {
 }
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("holder", HOLDERS)
 def test_child_drops_handle_of_other_thread(daemon, holder):
     """CPython frees the state of the other threads before it calls the hooks of `os.register_at_fork`."""

@@ -102,6 +102,7 @@ STARTS = [
 ]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("main", ["handle", "group", "watcher", "service"])
 @pytest.mark.parametrize("start", STARTS)
 def test_no_traceback_after_interrupt(shm_daemon, start, main):
@@ -111,6 +112,7 @@ def test_no_traceback_after_interrupt(shm_daemon, start, main):
     assert "Exception ignored" not in done.stderr
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("turns", range(1, 60, 2))
 def test_watcher_is_destroyed_at_any_step(shm_daemon, turns):
     """The loop is closed while the watcher connects or queries."""

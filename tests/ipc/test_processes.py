@@ -263,6 +263,7 @@ ready.wait()
 }
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("ending", ENDINGS)
 def test_interpreter_exit_is_silent(shm_daemon: Daemon, ending: str) -> None:
     done = run(shm_daemon, OPEN + ENDINGS[ending])

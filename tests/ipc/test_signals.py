@@ -69,6 +69,7 @@ def test_interrupted_connect_propagates_exception(any_daemon) -> None:
     assert lifetime._open == before
 
 
+@pytest.mark.extended
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 @pytest.mark.parametrize("timeout", [None, DEADLINE])
 def test_interrupt_leaves_no_stale_response(any_daemon, timeout: float | None) -> None:
@@ -85,6 +86,7 @@ def test_interrupt_leaves_no_stale_response(any_daemon, timeout: float | None) -
     assert place > 30
 
 
+@pytest.mark.extended
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 def test_interrupted_wait_consumes_no_event(any_daemon, blocking_clock) -> None:
     poll_until = blocking_backend._poll_until
@@ -108,6 +110,7 @@ def test_interrupted_wait_consumes_no_event(any_daemon, blocking_clock) -> None:
     assert place > 20
 
 
+@pytest.mark.extended
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 @pytest.mark.slow
 def test_watcher_recovers_after_interrupt() -> None:
@@ -148,6 +151,7 @@ def test_reentrant_call_completes_or_raises_busy(any_daemon):
     assert {*outcomes} == {NotExist, Busy}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("client", "call"), [(Votequorum, "getinfo"), (Cpg, "local_get")])
 def test_signal_handler_can_finalize_at_any_point(any_daemon, client, call):
     with assert_no_leaks():
@@ -232,6 +236,7 @@ def test_interrupt_does_not_lose_queued_event(any_shm_daemon, method):
     assert lost <= (1 if method == "dispatch" else 0)
 
 
+@pytest.mark.extended
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 def test_other_threads_do_not_hang_after_interrupt(any_daemon):
     with ThreadPoolExecutor(2) as pool:
@@ -271,6 +276,7 @@ def test_select_sees_pending_event_after_interrupt(any_shm_daemon, method):
     assert place > 15
 
 
+@pytest.mark.extended
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited", "ignore:unclosed")
 @pytest.mark.parametrize("client", [Votequorum, Cfg])
 def test_interrupted_close_can_be_repeated(any_daemon, client):
@@ -302,6 +308,7 @@ def test_interrupted_wait_leaks_nothing(any_shm_daemon):
     assert place > 30
 
 
+@pytest.mark.extended
 def test_forking_during_a_call_is_safe(any_shm_daemon):
     """While another thread is in a call, the child gets `BadHandle`, and the parent gets its result."""
 
@@ -327,6 +334,7 @@ def test_forking_during_a_call_is_safe(any_shm_daemon):
     assert forks > 3
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("method", ["getinfo", "dispatch", "close"])
 def test_timeout_at_any_point_loses_no_events(any_shm_daemon, blocking_clock, method):
     """The clock jumps past the deadline at each point in turn."""

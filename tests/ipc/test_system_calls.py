@@ -23,6 +23,8 @@ from votequorum_ipc.cluster import DeviceConfig
 from votequorum_ipc.daemon import TransportName
 from votequorum_ipc.testing import simulated_cluster
 
+pytestmark = pytest.mark.extended
+
 SAMPLE = 2
 """Cases per scenario."""
 

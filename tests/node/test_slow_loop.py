@@ -116,6 +116,7 @@ def test_watcher_detects_hang(name):
     run_slowly(name, 0.7, program)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("turn", "timeout"), [(0.01, 0), (0.03, 0), (0.03, 0.5), (0.1, 0), (0.1, 0.5), (0.7, 0)]
 )
@@ -137,6 +138,7 @@ def test_polling_detects_hung_handshake(name, turn, timeout):
     run_slowly(name, turn, program)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("timeout", [0, 0.5])
 def test_uneven_polling_detects_hang(name, timeout):
     """The handshake times out just before a long pause, so the next call must confirm the alarm."""
@@ -156,6 +158,7 @@ def test_uneven_polling_detects_hang(name, timeout):
     run_slowly(name, 0.01, program)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("timeout", [0, 0.5])
 def test_old_handshake_timeout_is_not_reported(name, timeout):
     """corosync recovers during the long pause."""

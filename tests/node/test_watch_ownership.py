@@ -43,6 +43,7 @@ def in_other_thread(loop, function, *args):
         return pool.submit(anyio.run, function, *args, backend=loop).result()
 
 
+@pytest.mark.extended
 @clock_steps
 def test_hang_is_reported_in_next_run(start_daemon, step):
     daemon = start_daemon(Config())
@@ -57,6 +58,7 @@ def test_hang_is_reported_in_next_run(start_daemon, step):
         trio.run(watcher.aclose)
 
 
+@pytest.mark.extended
 def test_hang_is_reported_with_frozen_time_module(threaded_cluster, monkeypatch):
     """A program's tests may freeze the `time` module, and leave trio's clock running."""
 

@@ -299,6 +299,7 @@ with blocking.watch_quorum(sys.argv[1], patience=60) as watcher:
 """
 
 
+@pytest.mark.extended
 def test_greenlets_share_watcher(cluster):
     pytest.importorskip("gevent")
     command = [sys.executable, "-c", GEVENT_PROGRAM, cluster.address(1)]

@@ -174,6 +174,7 @@ trio.run(main)
 EMPTY_PROC = ["sh", "-c", 'mount -t tmpfs none /proc && exec "$@"', "sh"]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("options", "script"),
     [([], DAEMON), (EMPTY_PROC, "(sleep 60 & echo $! > pid)")],
@@ -200,6 +201,7 @@ trio.run(main)
 """
 
 
+@pytest.mark.extended
 def test_no_zombies_as_pid_1(tmp_path):
     assert run_in_namespaces(["--mount-proc"], DAEMON_UNDER_PID_1, tmp_path) == ["no zombies"]
 

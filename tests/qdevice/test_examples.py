@@ -60,7 +60,7 @@ def view(node: int, *members: int) -> View:
     return View(RingId(1, 4), members or (node,), node, True, 3, 2, trio.current_time(), vote_life=42.0)
 
 
-@pytest.fixture(params=["directory", "redis"])
+@pytest.fixture(params=["directory", pytest.param("redis", marks=pytest.mark.extended)])
 def leases(request: pytest.FixtureRequest, tmp_path: Path) -> LeaseFactory:
     """Return a factory for `Lease` objects that all share one store."""
     if request.param == "directory":
@@ -131,6 +131,7 @@ def redis(tmp_path: Path) -> Iterator[int]:
 # --- individual callbacks ---
 
 
+@pytest.mark.extended
 async def test_ping_example_votes_only_if_host_replies() -> None:
     require_program("ping", "iputils-ping")
     assert await ping_gateway("127.0.0.1", view(1))
@@ -314,10 +315,10 @@ async def next_votes(ballots: dict[int, list[Ballot]], after: set[RingId | None]
 @pytest.mark.parametrize(
     ("decisions", "survivors"),
     [
-        ("ping_gateway", [1, 2]),
+        pytest.param("ping_gateway", [1, 2], marks=pytest.mark.extended),
         ("http_endpoint", [1, 2]),
         ("lease_file", [1]),
-        ("redis_lease", [1]),
+        pytest.param("redis_lease", [1], marks=pytest.mark.extended),
     ],
     indirect=["decisions"],
 )
@@ -385,6 +386,7 @@ def run_in_process(monkeypatch: pytest.MonkeyPatch, name: str, *arguments: str) 
     runpy.run_path(path, run_name="__main__")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", NAMES)
 @pytest.mark.usefixtures("no_withdrawal_timeout")
 def test_example_unregisters_device_on_sigterm(

@@ -171,6 +171,7 @@ async def walk(
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("nodes", "votes", "partitions", "long"),
     [

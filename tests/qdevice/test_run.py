@@ -395,6 +395,7 @@ async def test_cancel_unregisters_device(autojump_clock, pair: SimulatedCluster)
     assert await flags(pair) & (REGISTERED | CAST) == NONE
 
 
+@pytest.mark.extended
 async def test_cancelled_run_always_unregisters_device(autojump_clock, pair: SimulatedCluster) -> None:
     """No registration may be left behind.
 

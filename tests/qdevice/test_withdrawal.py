@@ -121,6 +121,7 @@ async def test_failure_to_withdraw_vote_is_reported(
     assert "no response" in left
 
 
+@pytest.mark.extended
 @pytest.mark.usefixtures("no_withdrawal_timeout")
 async def test_cancelled_registration_is_undone(
     start_cluster: StartCluster,

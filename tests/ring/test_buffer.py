@@ -224,6 +224,7 @@ ring.close()
 """
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("part", "steps"),
     [

@@ -91,6 +91,7 @@ def connect_output(daemon: Daemon) -> str:
     return daemon.run([sys.executable, "-c", FULL], env=environment, check=True).stdout.strip()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 def test_connect_fails_while_shm_is_full(start_daemon: StartDaemon, transport: str) -> None:
     """The client leaks nothing, and can connect once space is available again."""

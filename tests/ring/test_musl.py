@@ -19,7 +19,10 @@ from votequorum_ipc.blocking import Votequorum
 from votequorum_ipc.ring import buffer
 from votequorum_ipc.ring.memory import WORD
 
-pytestmark = pytest.mark.skipif(sys.byteorder == "big", reason="the layouts differ on big-endian machines")
+pytestmark = [
+    pytest.mark.skipif(sys.byteorder == "big", reason="the layouts differ on big-endian machines"),
+    pytest.mark.extended,
+]
 
 
 @pytest.fixture(scope="module")

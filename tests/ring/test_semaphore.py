@@ -59,6 +59,7 @@ print(semaphore.value(), semaphore.try_wait(), semaphore.value())
 """
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("noise", [0, 1, 3, 4, 0x80, 0x7FFFFFFF, 0xFFFFFFFF])
 @pytest.mark.slow
 def test_corrupt_shared_semaphore_does_not_crash_client(path: str, noise: int) -> None:

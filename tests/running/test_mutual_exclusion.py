@@ -42,6 +42,7 @@ def test_mutual_exclusion_holds_in_edge_cases(scenario: Callable[[ScenarioContex
     assert outcome.violation is None, _format_failure(outcome)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("rule", DEFECTS)
 def test_simulation_detects_deliberately_broken_lock(rule: str) -> None:
     defect, scenario = DEFECTS[rule]

@@ -33,6 +33,7 @@ def with_low_expected_votes(votes: tuple[int, ...]) -> list[ClusterConfig]:
     return found
 
 
+@pytest.mark.extended
 @small_clusters
 def test_two_partitions_never_lock(votes: tuple[int, ...]) -> None:
     for config in configurations([votes]) + with_low_expected_votes(votes):
@@ -76,6 +77,7 @@ def split_brain(config: ClusterConfig, faults: int) -> Reachability:
     return verdict.outcome
 
 
+@pytest.mark.extended
 @small_clusters
 def test_lock_waits_unless_check_proves_safety(votes: tuple[int, ...]) -> None:
     """`check` proves safety by counting votes, without a search.

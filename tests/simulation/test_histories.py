@@ -48,6 +48,7 @@ REGRESSION_SEEDS = {
 """Seeds that have found a bug in the past."""
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", REGRESSION_SEEDS)
 def test_seeds_that_once_found_bugs_now_pass(seed: int) -> None:
     assert run(seed).violation is None, REGRESSION_SEEDS[seed]
@@ -56,6 +57,7 @@ def test_seeds_that_once_found_bugs_now_pass(seed: int) -> None:
 TRACE = "import sys; from tests.simulation.history import run; print(*run(int(sys.argv[1])).trace, sep='\\n')"
 
 
+@pytest.mark.extended
 def test_replay_is_deterministic() -> None:
     """The trace must be identical in another process, with another hash seed."""
     seed = FIRST_SEED + 4
@@ -97,6 +99,7 @@ If that history stops finding the defect, the test tries the following ones. To 
 """
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", DEFECTS)
 def test_simulation_detects_injected_bug(name: str) -> None:
     first = FIRST_SEED + FOUND_AT[name]

@@ -42,6 +42,7 @@ def written(directory: Path, data: bytes) -> Path:
     return path
 
 
+@pytest.mark.extended
 def test_mergecap_output_is_readable(tmp_path):
     """The interfaces differ in link type and timestamp resolution."""
     if not shutil.which("mergecap"):

@@ -74,12 +74,14 @@ def test_format_version_1_is_readable():
     assert (votequorum.SETEXPECTED.decode(call.request).expected_votes, call.error) == (1, "")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("file_format", ["pcapng", "nsecpcap", "modpcap"])
 def test_file_converted_by_editcap_is_readable(tmp_path, file_format):
     path = Path(shutil.copy(VERSION_1, tmp_path))
     assert summary(read(editcap(path, "-F", file_format))) == summary(read(path))
 
 
+@pytest.mark.extended
 def test_capture_file_with_deleted_packets_is_readable(tmp_path):
     """After editcap removes packets, no request is paired with the response to another call."""
     client = Client(TOOL, "votequorum")
@@ -106,12 +108,14 @@ def large_messages():
     return [SeenCall(1, client, cpg.MCAST.encode(guarantee=2, message=payload)) for payload in payloads]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("length", [11, 12, 13, 107])
 def test_long_ipc_service_name_is_not_truncated(tmp_path, length):
     events = [SeenEvent(1, Client(TOOL, "s" * length), bytes(size)) for size in (24, 300_000)]
     assert summary(read(editcap(recorded(tmp_path / "file", *events)))) == summary(events)
 
 
+@pytest.mark.extended
 def test_editcap_preserves_large_messages(tmp_path):
     calls = large_messages()
     path = recorded(tmp_path / "file", *calls)
@@ -119,6 +123,7 @@ def test_editcap_preserves_large_messages(tmp_path):
     assert summary(read(editcap(path))) == summary(calls)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("dropped", ["2", "4"])
 def test_missing_fragment_is_reported(tmp_path, dropped):
     *_, large, small = large_messages()

@@ -217,6 +217,7 @@ def trailing_lists(draw):
     return Sample(first.fields + last.fields, first.reference + last.reference, first.values | last.values)
 
 
+@pytest.mark.extended
 @given(samples() | trailing_lists(), st.data())
 @settings(max_examples=300, deadline=None)
 def test_message_layout_parses_like_construct(sample, data):
@@ -278,6 +279,7 @@ STREAM_FIELDS = {
 """Fields that depend on the stream or move it, each with a value."""
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("kind", STREAM_FIELDS)
 @given(before=samples(nest=False), after=samples(nest=False), offset=st.sampled_from([0, 3]))
 @settings(max_examples=5, deadline=None)

@@ -433,6 +433,7 @@ def test_extra_info_layout_matches_corosync(layout: Layout, start: int, data: by
 # --- type stubs ---
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 def test_type_stubs_are_up_to_date() -> None:
     pytest.importorskip("ruff")

@@ -180,7 +180,7 @@ class Matrix:
 
     def run_cell(self, cell: Cell, env: Environment, log: Path, versions: Versions) -> Outcome:
         """Run a cell's tests, then run the failed tests alone, to tell whether load is the cause."""
-        # corosync runs with real-time priority. Under emulation, it leaves little CPU time for other workers.
+        # Under emulation, corosync leaves little CPU time for other workers.
         workers = 1 if cell.emulator else self._workers
         parallel = self._pytest(cell, env, log, workers, cell.paths)
         if parallel is None:

@@ -49,7 +49,7 @@ exec {command}
 def packages(cell: Cell) -> list[str]:
     """Return the Debian packages that a cell needs.
 
-    A cell that runs all tests gets the same packages that `make test` installs.
+    A cell that runs all tests gets the same packages that `make test-all` installs.
     """
     if cell.packages:
         return sorted(cell.packages)

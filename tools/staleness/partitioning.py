@@ -1,8 +1,8 @@
 """The measurement loop: isolate a node, wait until both sides have detected it, heal, and repeat.
 
 A node is isolated by taking its link down at the switch, so the other nodes only see it go silent. The timing
-is random, because the token can be anywhere. If permitted, the process runs with real-time priority like
-corosync, so that other load on the machine does not inflate the results.
+is random, because the token can be anywhere. If permitted, the process runs with real-time priority, so that
+other load on the machine does not delay its timestamps.
 """
 
 from __future__ import annotations

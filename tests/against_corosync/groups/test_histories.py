@@ -18,6 +18,7 @@ from .clusters import Real, Simulated
 from .history import run
 
 
+@pytest.mark.extended
 @each_transport
 async def test_real_cpg_members_see_same_events(
     start_cluster: StartCluster, transport: Literal["shm", "socket"]

@@ -33,6 +33,7 @@ def report(directory: Path, text: str, *options: str) -> str:
     return run("--no-remedies", *options, write(directory, text)).stdout
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("text", "event", "result"),
     [

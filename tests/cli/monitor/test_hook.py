@@ -452,6 +452,7 @@ def received() -> Iterator[tuple[str, list[dict[str, Any]]]]:
         thread.join()
 
 
+@pytest.mark.extended
 @pytest.mark.skipif(not shutil.which("curl"), reason="curl is not installed")
 async def test_webhook_posts_each_change(received: tuple[str, list[dict[str, Any]]], log: Path) -> None:
     url, posted = received
@@ -465,6 +466,7 @@ async def test_webhook_posts_each_change(received: tuple[str, list[dict[str, Any
     assert [each["state"] for each in posted] == ["quorate", "not quorate", "unknown"]
 
 
+@pytest.mark.extended
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="systemd is not installed")
 def test_systemd_unit_is_valid(tmp_path: Path) -> None:
     unit = (ROOT / "contrib" / "votequorum-monitor@.service").read_text()

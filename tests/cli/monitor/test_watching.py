@@ -7,6 +7,8 @@ from harness.waiting import DEADLINE, eventually_async
 from votequorum_ipc.cli.monitor.watching import Watching
 from votequorum_ipc.testing import simulated_cluster
 
+pytestmark = pytest.mark.extended
+
 
 @pytest.mark.parametrize("turns", range(0, 40, 3))
 async def test_query_races_with_change(turns):

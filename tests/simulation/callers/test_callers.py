@@ -60,6 +60,7 @@ KNOWN_CALLERS = {
 }
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", KNOWN_CALLERS)
 def test_watcher_does_not_report_stale_quorum(name):
     """Each of these callers has reported quorum long after its node had lost it."""
@@ -132,6 +133,7 @@ REGRESSION_SEEDS = {
 """Seeds that have found a bug in the past."""
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", REGRESSION_SEEDS)
 def test_regression_seed(seed):
     assert run(seed).violation is None, REGRESSION_SEEDS[seed]
