@@ -13,6 +13,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from votequorum_ipc import __version__
+
 from . import clone, prerequisites, results, site_packages
 from .cells import CELLS, Cell, Mode, select_cells
 from .chroot import ROOT, Chroot, SetupError, export
@@ -76,7 +78,7 @@ class Matrix:
         except (SetupError, OSError, subprocess.CalledProcessError) as error:
             outcome = Outcome(cell, problem=str(error))
         seconds = time.monotonic() - started
-        outcome = replace(outcome, seconds=seconds, commit=commit)
+        outcome = replace(outcome, seconds=seconds, commit=commit, library_version=__version__)
         if not self._pytest_args:  # Extra arguments may have deselected some tests.
             results.store(self.directory, outcome)
         failed = [*outcome.failures, *outcome.alone]
@@ -85,6 +87,16 @@ class Matrix:
         for test in failed:
             print(f"{cell.name}: failed: {test}", flush=True)
         return outcome
+
+    def report(self, page: Path | None) -> None:
+        """Write the stored outcomes of this version to the table in `page`, or print them."""
+        stored = results.stored(self.directory)
+        # An outcome of another version may be older than the row that is on the page.
+        current = [outcome for outcome in stored if outcome.library_version == __version__]
+        if page:
+            results.update_page(page, results.table(current, page.read_text()))
+        else:
+            print(results.table(current))
 
     def _run(self, cell: Cell, log: Path) -> Outcome:
         if cell.mode is Mode.CLONE:
@@ -296,11 +308,7 @@ def main() -> None:
     arguments.directory.mkdir(parents=True, exist_ok=True)
     matrix = Matrix(arguments.directory.resolve(), prefix, arguments.workers, arguments.pytest)
     outcomes = [matrix.run(cell) for cell in cells]
-    text = results.table(results.stored(matrix.directory))
-    if arguments.out:
-        results.update_page(arguments.out, text)
-    else:
-        print(text)
+    matrix.report(arguments.out)
     sys.exit(not all(outcome.succeeded for outcome in outcomes))
 
 

@@ -1,8 +1,11 @@
 """The outcome of each cell, and the page that shows them.
 
-A cell can take an hour, so a run may cover only some cells. Outcomes are stored between runs, and the page
-shows the latest outcome of each cell with the commit that was tested. A failed test is run again alone, to
-show whether the load of the parallel workers is the cause. It counts as a failure either way.
+A cell can take an hour, so a run may cover only some cells. The page shows each cell's latest outcome, with
+the version of this library that was tested. Outcomes are stored between runs, but not committed, so a cell
+without a stored outcome keeps the lines that it has on the page.
+
+A failed test is run again alone, to show whether the load of the parallel workers is the cause. It counts as
+a failure either way.
 """
 
 from __future__ import annotations
@@ -44,6 +47,8 @@ class Outcome:
     seconds: float = 0.0
     commit: str = ""
     """The commit that was tested."""
+    library_version: str = ""
+    """The version of this library that was tested."""
 
     @property
     def succeeded(self) -> bool:
@@ -103,7 +108,7 @@ def stored(directory: Path) -> list[Outcome]:
     return outcomes
 
 
-_HEAD = """| platform | user | Python | corosync, libqb | result | commit | name |
+_HEAD = """| platform | user | Python | corosync, libqb | result | library | name |
 |---|---|---|---|---|---|---|
 """
 
@@ -117,13 +122,26 @@ def update_page(page: Path, text: str) -> None:
     page.write_text(before + _BEGIN + text + _END + after)
 
 
-def table(outcomes: Iterable[Outcome]) -> str:
-    """Return a row for every cell, followed by notes and failures."""
-    outcomes = list(outcomes)
-    tested = {outcome.cell.name for outcome in outcomes}
-    outcomes += [Outcome(cell, problem="untested") for cell in CELLS if cell.name not in tested]
-    notes = [note for outcome in outcomes for note in _notes(outcome)]
-    return "\n".join([_HEAD + "\n".join(map(_row, outcomes)), "", *notes, ""])
+def table(outcomes: Iterable[Outcome], previous: str = "") -> str:
+    """Return a row for every cell, followed by notes and failures.
+
+    A cell without an outcome keeps its row and notes from `previous`, the text of the existing page.
+    """
+    by_cell = {outcome.cell: outcome for outcome in outcomes}
+    previous_lines = previous.splitlines()
+    rows = []
+    notes = []
+    for cell in CELLS:
+        outcome = by_cell.get(cell)
+        previous_rows = [line for line in previous_lines if line.endswith(f"| `{cell.name}` |")]
+        if outcome is None and previous_rows:
+            rows += previous_rows
+            notes += [line for line in previous_lines if line.startswith(f"- `{cell.name}`: ")]
+        else:
+            outcome = outcome or Outcome(cell, problem="untested")
+            rows.append(_row(outcome))
+            notes += _notes(outcome)
+    return "\n".join([_HEAD + "\n".join(rows), "", *notes, ""])
 
 
 def _row(outcome: Outcome) -> str:
@@ -136,7 +154,7 @@ def _row(outcome: Outcome) -> str:
         columns.append(versions.python)
         columns.append(", ".join(filter(None, [versions.corosync, versions.libqb])))
         columns.append(_result(outcome))
-        columns.append(outcome.commit)
+        columns.append(outcome.library_version)
     columns.append(f"`{cell.name}`")
     return f"| {' | '.join(columns)} |"
 

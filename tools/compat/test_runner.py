@@ -17,6 +17,7 @@ from tools.compat.machine import init_script, last_report
 from tools.compat.prerequisites import missing
 from tools.compat.results import Outcome, Report, Versions, read, store, stored, table, update_page
 from tools.compat.site_packages import name_of, read_requirements, write_commands
+from votequorum_ipc import __version__
 
 CELL = Cell("a-cell", "A cell", Mode.INSIDE, ("tests",), "asuite")
 
@@ -97,21 +98,39 @@ def test_junit_report_is_parsed_into_test_results(tmp_path: Path) -> None:
 
 def test_report_lists_passed_and_failed_runs() -> None:
     outcomes = [
-        Outcome(
-            CELL, Versions("3.1.7", "2.0.6", "3.11.2"), passed=5, skipped=1, seconds=90, commit="0123abcd"
-        ),
-        Outcome(CELL, passed=4, failures=("tests/test_it.py::test_fails",)),
-        Outcome(CELL, passed=2, alone=("tests/test_it.py::test_slow",)),
-        Outcome(CELL, problem="mmdebstrap is not installed", commit="0123abcd"),
+        Outcome(CELLS[0], Versions("3.1.7", "2.0.6", "3.11.2"), passed=5, skipped=1, library_version="1.2.3"),
+        Outcome(CELLS[1], passed=4, failures=("tests/test_it.py::test_fails",)),
+        Outcome(CELLS[2], passed=2, alone=("tests/test_it.py::test_slow",)),
+        Outcome(CELLS[3], problem="mmdebstrap is not installed", commit="0123abcd"),
     ]
     text = table(outcomes)
-    assert "| A cell | root | 3.11.2 | 3.1.7, 2.0.6 | the test suite passes | 0123abcd | `a-cell` |" in text
+    assert "| root | 3.11.2 | 3.1.7, 2.0.6 | the test suite passes | 1.2.3 | `debian-12` |" in text
     assert "`tests/test_it.py::test_fails` failed." in text
     assert "`tests/test_it.py::test_slow` failed, but passed when it ran alone." in text
     assert text.count("| the test suite has failures; see below |") == 2
     assert "| Debian 11 | root |  |  | untested |" in text
     assert "mmdebstrap is not installed" in text
     assert [outcome.succeeded for outcome in outcomes] == [True, False, False, False]
+
+
+def test_partial_run_keeps_other_rows(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The page is the only record of the other cells, and outranks a stored outcome of an older version."""
+    old = table(Outcome(cell, failures=("a::b",), library_version="0.0.2") for cell in CELLS)
+    page = tmp_path / "page.md"
+    page.write_text(f"<!-- compat -->\n{old}<!-- /compat -->\n")
+    store(tmp_path, Outcome(CELLS[0], passed=1, library_version="0.0.1"))
+    monkeypatch.setattr("tools.compat.__main__._commit", lambda: "0123abcd")
+    monkeypatch.setattr(Matrix, "_run", lambda _self, cell, _log: Outcome(cell, passed=1))
+
+    matrix = Matrix(tmp_path, None, workers=1, pytest_args=[])
+    matrix.run(*select_cells(["user"]))
+    matrix.report(page)
+
+    lines = page.read_text().splitlines()[1:-1]
+    kept = [line for line in old.splitlines() if "`user`" not in line]
+    assert [line for line in lines if "`user`" not in line] == kept
+    [row] = [line for line in lines if "`user`" in line]
+    assert row.endswith(f"| the test suite passes | {__version__} | `user` |")
 
 
 PYTEST = """#!/bin/sh
