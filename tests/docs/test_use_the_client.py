@@ -1,4 +1,4 @@
-"""Check that docs/howto/use-the-client.md shows the example client's actual code and output."""
+"""Run the program in docs/howto/use-the-client.md, and its version in examples/."""
 
 import re
 import sys
@@ -10,19 +10,17 @@ from harness.host import ROOT
 
 EXAMPLE = ROOT / "examples" / "votequorum_client.py"
 PAGE = (ROOT / "docs" / "howto" / "use-the-client.md").read_text()
+[PROGRAM] = re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)
 
 
-def test_page_includes_example_source():
-    assert f"```python\n{EXAMPLE.read_text()}```" in PAGE
-
-
+@pytest.mark.parametrize("arguments", [["-c", PROGRAM], [str(EXAMPLE)]], ids=["page", "file"])
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-def test_example_prints_the_documented_output(start_daemon, transport):
+def test_example_prints_the_documented_output(start_daemon, transport, arguments):
     """The example must print the documented output and unregister its device."""
     nodes = (Node(1), Node(2, "127.0.0.2"))
     node = start_daemon(Config(nodes=nodes, transport=transport, device=Device(votes=None)))
     [documented] = re.findall(r"```console\n\$ [^\n]*\n(.*?)```", PAGE, re.DOTALL)
-    result = node.run([sys.executable, str(EXAMPLE)])
+    result = node.run([sys.executable, *arguments])
     assert (result.returncode, result.stderr, result.stdout) == (0, "", documented)
     flags = re.search(r"Flags:.*", node.run(["corosync-quorumtool", "-s"]).stdout)[0]
     assert "Qdevice" not in flags
