@@ -1,6 +1,8 @@
 """A quorum device that votes for the partition that contains node 1.
 
 Usage: python examples/low_level_device.py [ADDRESS]
+
+If node 1 fails, the other nodes lose quorum.
 """
 
 import contextlib
