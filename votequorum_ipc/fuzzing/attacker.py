@@ -31,6 +31,9 @@ _POLL_INTERVAL: Final = 0.001
 _EXIT_TIMEOUT: Final = 1.0
 """How many seconds to wait for a crashing server to close its listener after it has dropped a connection."""
 
+_CONFIRMATION_TIMEOUT: Final = 1.0
+"""The maximum timeout of the second probe, which confirms a hang."""
+
 
 class Attacker:
     """Runs attack steps against one server.
@@ -256,7 +259,7 @@ def attack(
         A string that describes what happened to the well-behaved client:
 
         - "served" if the server responded.
-        - "not answered" if the client timed out.
+        - "not answered" if the client timed out, and so did a retry of at most one second.
         - "alone: nothing listens any more" if the server is no longer listening.
         - "refused: " followed by the reason, if there was any other error.
     """
@@ -278,12 +281,20 @@ def attack_with(
     return _verdict(address, service, patience, probe)
 
 
+def _probe_with_retry(address: str, service: Service, timeout: float, probe: bytes | None) -> None:
+    try:
+        is_served(address, service, timeout, probe)
+    except Timeout:
+        # If the whole machine has stalled, the timeout expired before the server could respond.
+        is_served(address, service, min(timeout, _CONFIRMATION_TIMEOUT), probe)
+
+
 def _verdict(address: str, service: Service, timeout: float, probe: bytes | None) -> str:
     deadline = time.monotonic() + _EXIT_TIMEOUT
     delay = _POLL_INTERVAL
     while True:
         try:
-            is_served(address, service, timeout, probe)
+            _probe_with_retry(address, service, timeout, probe)
         except Timeout:
             return "not answered"
         except CsError as error:

@@ -20,7 +20,7 @@ from .attacker import SERVED, Attacker, attack_with
 from .command import Command, serving
 from .leaks import find_leak, held_resources
 from .pauses import Patience, patience_for, remember_pause
-from .processes import describe_exit, output_excerpt, wait_for_exit
+from .processes import describe_exit, died_of_exception, output_excerpt, wait_for_exit
 from .reduction import fewer_steps
 from .server import IDLE_TIMEOUT, running_server
 
@@ -49,6 +49,9 @@ _REDUCTION_TIMEOUT: Final = 1.0
 
 _CLIENT_TIMEOUT: Final = 15.0
 """The default `timeout` of `check_client`. If there is no timeout, a healthy run still ends after this."""
+
+_warned: set[tuple[str, str]] = set()
+"""The command and the problem of each warning that a generated case has caused."""
 
 
 class ProgramFailed(AssertionError):
@@ -190,6 +193,7 @@ def check_client(
     exit_codes: Collection[int] = (0, 1),
     timeout: float | None = _CLIENT_TIMEOUT,
     idle_timeout: float | None = None,
+    check_exceptions: bool = False,
 ) -> ClientRun:
     """Run a client against a hostile server, and check that it exits normally.
 
@@ -197,14 +201,18 @@ def check_client(
     until `timeout`, or for 15 seconds if there is no timeout. It then disconnects the client, which gets
     another `timeout` to exit. With `idle_timeout=math.inf`, it never disconnects, so the check fails instead.
 
-    A healthy run shows a `RuntimeWarning` if the client receives no message, or exits with a nonzero status
-    although 0 is in `exit_codes`. The warning is never raised as an exception.
+    These cases show a `RuntimeWarning`, which is never raised as an exception:
+
+    - In a healthy run, the client receives no message, or exits with a nonzero status although 0 is in
+      `exit_codes`.
+    - The client uses none of the services that `server_scripts` fuzzes.
+    - A Python client dies of an uncaught exception, and `check_exceptions` is False.
 
     Sanitizers are configured to abort on the first error. You can override this by setting `ASAN_OPTIONS` or
     `UBSAN_OPTIONS`.
 
     Args:
-        command: The client program and its arguments. The client must exit on its own.
+        command: The client program and its arguments. The client must exit once it is disconnected.
         script: A case from `strategies.server_scripts`.
         address: Where the server listens. The default is libqb's standard address, which only works if
             corosync isn't running in the same network namespace.
@@ -213,7 +221,11 @@ def check_client(
             seconds to notice each disconnect that happens during a call. None or `math.inf` means no limit.
         idle_timeout: How many seconds a hostile server waits before it disconnects a silent client. The
             default is 0.1, plus 1.5 times the client's longest pause in its healthy run, if this process has
-            made one.
+            made one. If that run ended with a disconnect, the pauses are only allowed until the client has
+            made each of its calls once.
+        check_exceptions: Fail if a Python client dies of an uncaught exception, even if 1 is in `exit_codes`.
+            The signs are status 1 and a traceback on stderr that starts outside any function. A client that
+            handles an exception there, and prints the traceback, must exit with another status.
 
     Returns:
         The client's exit status and output, and the messages that the server sent, for your own assertions.
@@ -241,7 +253,7 @@ def check_client(
     else:
         patience = Patience(idle_timeout)
 
-    def check(run: Run) -> ClientRun:
+    def check(run: Run) -> tuple[ClientRun, set[str]]:
         __tracebackhide__ = True
         return _run_client(
             command,
@@ -252,11 +264,14 @@ def check_client(
             run,
             is_healthy_run=is_healthy_run,
             may_cut_short=is_healthy_run and idle_timeout != math.inf,
+            check_exceptions=check_exceptions,
         )
 
-    result = run_case(command, script, timeout, check)
+    result, used_services = run_case(command, script, timeout, check)
     if _is_healthy(script) and not is_generated:
         _warn_if_incomplete(command, result, exit_codes)
+    _warn_if_not_fuzzed(command, script, used_services)
+    _warn_if_crashed(command, result)
     return result
 
 
@@ -277,7 +292,9 @@ def _run_client(
     *,
     is_healthy_run: bool,
     may_cut_short: bool,
-) -> ClientRun:
+    check_exceptions: bool,
+) -> tuple[ClientRun, set[str]]:
+    """Run the client once. Return the result, and the services that the client connected to."""
     __tracebackhide__ = True
     timeout = _CLIENT_TIMEOUT if may_cut_short and run.timeout == math.inf else run.timeout
     with tempfile.TemporaryFile() as stdout, tempfile.TemporaryFile() as stderr:
@@ -306,6 +323,8 @@ def _run_client(
             error = ProgramFailed(f"{command[0]} did not exit within {run.timeout:g} seconds")
         elif returncode not in exit_codes:
             error = ProgramFailed(f"{command[0]} {describe_exit(returncode)}")
+        elif check_exceptions and died_of_exception(returncode, _text(stderr)):
+            error = ProgramFailed(f"{command[0]} died of an uncaught exception")
         elif not server.connections:
             error = RuntimeError(f"{command[0]} {describe_exit(returncode)} without connecting to {address}")
         elif is_healthy_run and not session.activity:
@@ -316,14 +335,14 @@ def _run_client(
             if is_healthy_run:
                 remember_pause(command, longest_pause, activity_limit)
             sent = tuple(message.frame() for message in session.sent if message.layout is not None)
-            return ClientRun(returncode, _text(stdout), _text(stderr), sent)
-        if is_healthy_run:
-            error.add_note("the server was healthy: this run had no faults")
-        _add_client_output(error, stdout, stderr)
+            return ClientRun(returncode, _text(stdout), _text(stderr), sent), session.used_services
+        _add_notes(error, stdout, stderr, is_healthy_run)
         raise error
 
 
-def _add_client_output(error: Exception, stdout: IO[bytes], stderr: IO[bytes]) -> None:
+def _add_notes(error: Exception, stdout: IO[bytes], stderr: IO[bytes], is_healthy_run: bool) -> None:
+    if is_healthy_run:
+        error.add_note("the server was healthy: this run had no faults")
     if excerpt := "\n".join(filter(None, map(output_excerpt, [stdout, stderr]))):
         error.add_note(f"the client printed:\n{excerpt}\n")
 
@@ -339,8 +358,34 @@ def _warn_if_incomplete(command: Command, result: ClientRun, exit_codes: Collect
         problem = "received no response or event from the healthy server, so there are no messages to fuzz"
     else:
         return
+    _warn(command, problem)
+
+
+def _warn_if_not_fuzzed(command: Command, script: ServerScript, used_services: set[str]) -> None:
+    fuzzed = script._fuzzed_services
+    if fuzzed and used_services and used_services.isdisjoint(fuzzed):
+        used = sorted(used_services)
+        _warn(
+            command,
+            f"only used {', '.join(used)}, but the scripts fuzz {', '.join(fuzzed)}; "
+            f"pass services={used} to server_scripts",
+        )
+
+
+def _warn_if_crashed(command: Command, result: ClientRun) -> None:
+    if died_of_exception(result.returncode, result.stderr):
+        _warn(command, "died of an uncaught exception; pass check_exceptions=True to make that a failure")
+
+
+def _warn(command: Command, problem: str) -> None:
+    """Warn the caller of `check_client`. Generated cases show each warning only once."""
+    if currently_in_test_context():
+        key = (repr(command), problem)
+        if key in _warned:
+            return
+        _warned.add(key)
     try:
-        warnings.warn(f"{command[0]} {problem}", RuntimeWarning, stacklevel=3)
+        warnings.warn(f"{command[0]} {problem}", RuntimeWarning, stacklevel=4)
     except RuntimeWarning as warning:
         # `-W error` must not fail the tests in which such a run is intended.
         warnings.showwarning(warning, RuntimeWarning, __file__, 0)

@@ -17,7 +17,7 @@ from ..addresses import KNOWN_SERVICES
 from ..ipc.diagnosis import listening_sockets
 from ..ring.files import SHM_DIRECTORY
 from ..strategies.services import Service, service_names
-from .processes import describe_exit, is_busy, output_excerpt, process_state, wait_for_exit
+from .processes import Stopwatch, describe_exit, is_busy, output_excerpt, process_state, wait_for_exit
 
 START_TIMEOUT: Final = 10.0
 """How long to wait for a server to start listening, in seconds."""
@@ -74,11 +74,11 @@ def serving(
     with tempfile.TemporaryFile() as output:
         process = subprocess.Popen(command, stdout=output, stderr=subprocess.STDOUT, env=env)
         try:
-            deadline = time.monotonic() + START_TIMEOUT
+            stopwatch = Stopwatch()
             while not _is_ready(process, address, names, sockets_before):
                 if process.poll() is not None:
                     raise RuntimeError(f"{command[0]} {describe_exit(process.returncode)} before listening")
-                if time.monotonic() > deadline:
+                if stopwatch.elapsed() > START_TIMEOUT:
                     wanted = ", ".join(names or ["any service"])
                     raise TimeoutError(
                         f"timed out waiting for {command[0]} to listen at {address} ({wanted})"

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from ..ring.files import SHM_DIRECTORY
-from .processes import is_busy
+from .processes import Stopwatch, is_busy
 
 _POLL_INTERVAL: Final = 0.001
 
@@ -52,10 +52,10 @@ def find_leak(pid: int, before: Resources, repeat: Callable[[], object], timeout
 
 def _growth(pid: int, before: Resources, timeout: float) -> Resources:
     """Wait until the process holds no more than `before`. After the timeout, return the excess."""
-    deadline = time.monotonic() + timeout
+    stopwatch = Stopwatch()
     delay = _POLL_INTERVAL
     while growth := held_resources(pid) - before:
-        overdue = time.monotonic() - deadline
+        overdue = stopwatch.elapsed() - timeout
         if overdue > timeout or (overdue > 0 and not is_busy(pid)):
             break
         time.sleep(delay)

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import select
 import signal
 import subprocess
+import time
 from pathlib import Path
 from typing import IO, Final
 
@@ -18,14 +20,39 @@ _MAX_LINE_LENGTH: Final = 160
 _MAX_READ_BYTES: Final = 1 << 16
 """The maximum number of bytes to read from each end of a program's output."""
 
-_MAX_POLL_TIMEOUT: Final = (2**31 - 1) // 1000
-"""The limit of poll(2) in seconds, about 25 days. A longer timeout means no timeout."""
+_POLL_INTERVAL: Final = 0.1
+
+_MAX_STEP: Final = 2 * _POLL_INTERVAL
+"""The maximum number of seconds that a `Stopwatch` counts between two readings."""
+
+_UNCAUGHT_EXCEPTION: Final = re.compile(
+    r"Traceback \(most recent call last\):\n.*File .*, in .*(<module>|_run_module_as_main)"
+)
+"""Matches a traceback that starts at the top level. That of a handled exception starts at its handler."""
 
 _SHADOW_DUMP: Final = "Shadow bytes around the buggy address:"
 """The heading of the shadow memory dump at the end of an AddressSanitizer report.
 
 The dump is about 35 lines long and would crowd out the useful lines, so we omit it from the excerpt.
 """
+
+
+class Stopwatch:
+    """Measures how long a program has had to make progress. Read it at least ten times per second.
+
+    A long gap between two readings means that we didn't run. The whole machine may have stalled, including
+    the program, so the gap must not count towards a timeout.
+    """
+
+    def __init__(self) -> None:
+        self._latest_reading = time.monotonic()
+        self._elapsed = 0.0
+
+    def elapsed(self) -> float:
+        now = time.monotonic()
+        self._elapsed += min(now - self._latest_reading, _MAX_STEP)
+        self._latest_reading = now
+        return self._elapsed
 
 
 def process_state(pid: int) -> str | None:
@@ -45,22 +72,31 @@ def is_busy(pid: int) -> bool:
 
 def wait_for_exit(process: subprocess.Popen[bytes], timeout: float) -> int | None:
     """Return a process's exit status, or None if it is still running after `timeout` seconds."""
-    if process.returncode is not None:
-        return process.returncode
+    stopwatch = Stopwatch()
+    while process.poll() is None and (remaining := timeout - stopwatch.elapsed()) > 0:
+        _wait(process, min(remaining, _POLL_INTERVAL))
+    return process.returncode
+
+
+def _wait(process: subprocess.Popen[bytes], timeout: float) -> None:
     try:
         pidfd = os.pidfd_open(process.pid)
     except (AttributeError, OSError):
         # `Popen.wait` polls with exponential backoff, which can double the duration of a short run.
         with contextlib.suppress(subprocess.TimeoutExpired):
             process.wait(timeout)
-        return process.returncode
+        return
     try:
         poll = select.poll()
         poll.register(pidfd, select.POLLIN)
-        poll.poll(None if timeout > _MAX_POLL_TIMEOUT else timeout * 1000)
+        poll.poll(timeout * 1000)
     finally:
         os.close(pidfd)
-    return process.poll()
+
+
+def died_of_exception(returncode: int, stderr: str) -> bool:
+    """Return whether a Python program has exited because of an uncaught exception."""
+    return returncode == 1 and _UNCAUGHT_EXCEPTION.search(stderr) is not None
 
 
 def describe_exit(returncode: int) -> str:

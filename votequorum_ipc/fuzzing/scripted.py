@@ -66,6 +66,7 @@ class Session:
     def __init__(self, script: ServerScript, activity_limit: float = math.inf) -> None:
         self.node = SimulatedNode(script.nodes, script.transport)
         self.connections: list[ScriptedServer] = []
+        self.used_services: set[str] = set()
         self.sent: list[Outgoing] = []
         self.activity = 0
         """Increases with each connection and request."""
@@ -148,6 +149,7 @@ class ScriptedServer:
             self._socket.setblocking(False)
             client, size = await receive_request(self._socket)
             self._session.record_activity()
+            self._session.used_services.add(self._service.name)
             effects = self._session.effects(self._service.name, CONNECTION)
             if refusal := _changes(effects):
                 data = status(CONNECTION_RESPONSE, refusal["error"])

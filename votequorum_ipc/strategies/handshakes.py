@@ -16,7 +16,7 @@ import enum
 import errno
 import functools
 from collections.abc import Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, get_args
 
 from hypothesis import strategies as st
@@ -96,6 +96,8 @@ class ServerScript(Printed):
     healthy: bool = False
     nodes: int = 3
     faults: tuple[Fault, ...] = ()
+    # The services that the strategy generates faults for. `check_client` warns if the client uses none.
+    _fuzzed_services: tuple[str, ...] = field(default=(), repr=False, compare=False, kw_only=True)
 
 
 def server_scripts(
@@ -109,7 +111,7 @@ def server_scripts(
 
     Args:
         transport: "shm" or "socket". By default, scripts are generated for both transports.
-        services: Names of corosync's services, or `wire.ServiceMessages` objects.
+        services: The services whose messages are fuzzed, as names or `wire.ServiceMessages` objects.
         messages: The messages that the client receives from a healthy server, from `ClientRun.sent`. They
             replace `services`, and concentrate the faults on the calls that the client really makes. They
             also enable errors that persist, so the client must eventually give up retrying. You can instead
@@ -147,7 +149,12 @@ def server_scripts(
     # With the socket transport, libqb writes a long response past the end of the client's buffer.
     max_items = MAX_ITEMS if damage or transport == "shm" else FEW_ITEMS
     faults = fault_lists(declarations, responses + events, recorded, max_items)
-    healthy = scripts(healthy=st.just(True), nodes=st.sampled_from(_CLUSTER_SIZES), faults=faults)
+    healthy = scripts(
+        healthy=st.just(True),
+        nodes=st.sampled_from(_CLUSTER_SIZES),
+        faults=faults,
+        _fuzzed_services=st.just(tuple(service.name for service in declarations)),
+    )
 
     if not damage:
         if recorded:

@@ -28,7 +28,7 @@ class Printed:
             value = getattr(self, field.name)
             if field.default is dataclasses.MISSING:
                 positional.append(_abbreviate(value))
-            elif value != field.default:
+            elif value != field.default and not field.name.startswith("_"):
                 keywords[field.name] = _abbreviate(value)
         _print_call(printer, type(self).__name__, positional, keywords)
 
