@@ -15,12 +15,10 @@ from votequorum_ipc.testing import SimulatedCluster
 
 from ..world import Announced
 from .lockstep import Lockstep
-from .plan import Episode, Fault, Plan
+from .plan import Fault, Plan
 
 NODE: Final = 1
 PEERS: Final = (2, 3)
-
-_TOKEN_AGE: Final = "stats.srp.time_since_token_last_received"
 
 
 @contextlib.contextmanager
@@ -75,25 +73,9 @@ class Cluster:
                 self._note("the daemon resumes")
                 self._simulated.resume(NODE)
                 self._lockstep.frozen = False
-            if episode.fault in (Fault.PARTITION, Fault.PEER_CRASH):
-                await self._lose_token(episode, plan)
             await trio.sleep_until(episode.end)
             self._note(f"{episode.fault} ends")
             self._repair(episode.fault)
-
-    async def _lose_token(self, episode: Episode, plan: Plan) -> None:
-        """Report an overdue token until the next ring forms, as corosync does and the simulator does not.
-
-        We don't do this after a pause, because a token that was waiting in corosync's socket resets the age.
-        """
-        lost_at = episode.start + plan.token
-        if episode.end <= lost_at:
-            return
-        await trio.sleep_until(lost_at)
-        self._note("the token is lost")
-        self._simulated.set_statistic(NODE, _TOKEN_AGE, round(plan.token * 1000) + 1)
-        await trio.sleep_until(min(lost_at + plan.consensus, episode.end))
-        self._simulated.set_statistic(NODE, _TOKEN_AGE, 0)
 
     def _inject(self, fault: Fault) -> None:
         cluster = self._simulated

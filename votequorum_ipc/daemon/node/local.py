@@ -15,6 +15,7 @@ from .icmap import Icmap
 from .keys import CmapKeys, Key, KeyChanges, Members, config_keys
 from .knet import Links
 from .stats import NodeStatistics
+from .token import TokenAge
 
 _MISS_THRESHOLD: Final = 0.8
 """corosync records a pause that is longer than this fraction of the token timeout (exec/main.c)."""
@@ -43,7 +44,10 @@ class LocalNode:
         self.nodeid = nodeid
         self.reload = reload
         self.links = Links(nodeid, network)
-        self.statistics = NodeStatistics(lambda: engine.model.now, self.links)
+        self._token_age = TokenAge(engine.now())
+        self.statistics = NodeStatistics(
+            lambda: engine.model.now, self.links, lambda: self._token_age.milliseconds(engine.now())
+        )
         read_only = KEYS_AT_START if self.config.provider else ()
         self.icmap = Icmap(self._derive_keys, read_only)
         self._transport = transport
@@ -69,9 +73,19 @@ class LocalNode:
             members = frozenset(node.members)
             self._members.update(self.config, members)
             self.statistics.record_ring(members)
-        self.statistics.has_token = model._has_token(self.nodeid)
+            self._token_age.on_token()
+        self._track_token()
         self._track_pause()
         self.icmap.invalidate()
+
+    def _track_token(self) -> None:
+        model = self.engine.model
+        self.statistics.has_token = model._has_token(self.nodeid)
+        if self.statistics.has_token:
+            self._token_age.on_token()
+        elif not model.is_paused(self.nodeid):
+            # If a pause has stalled the ring, the token waits in the node's socket until the node resumes.
+            self._token_age.on_stall(model.now)
 
     def _track_pause(self) -> None:
         """Record a scheduling miss when the node resumes after a long pause."""

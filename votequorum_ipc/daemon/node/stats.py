@@ -48,17 +48,19 @@ class NodeStatistics:
     Args:
         now: Returns the cluster's time, in seconds.
         links: The node's links.
+        token_age: Returns the token's age, in milliseconds.
 
     Attributes:
         on_client: Called when a client connects or disconnects.
         has_token: Whether the token circulates in the node's ring.
     """
 
-    def __init__(self, now: Callable[[], float], links: Links) -> None:
+    def __init__(self, now: Callable[[], float], links: Links, token_age: Callable[[], int]) -> None:
         self.on_client: Callable[[], None] = lambda: None
         self.has_token = True
         self._now = now
         self._links = links
+        self._token_age = token_age
         # Every connected client, keyed by the name of the group that holds the client's statistics.
         self._clients: dict[str, ServerConnection] = {}
         self._closed_count = 0
@@ -206,6 +208,7 @@ class NodeStatistics:
             "recovery_entered": self._ring_count,
             "operational_entered": self._ring_count,
             "operational_token_lost": self._token_losses,
+            "time_since_token_last_received": self._token_age(),
         }
 
     def _ipc_values(self) -> dict[str, int]:
