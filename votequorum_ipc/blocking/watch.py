@@ -49,9 +49,9 @@ class QuorumWatcher(Iterator[QuorumView]):
     """A thread-safe context manager and iterator that yields `QuorumView`s. Create it with `watch_quorum`.
 
     Any number of threads may call `current` concurrently, even while another thread iterates. Only one thread
-    at a time may wait for the next view. The thread that iterates sees each change exactly once: if that
-    thread has already seen a change by calling `current`, the iterator doesn't repeat it. Calls from other
-    threads never cause the iterating thread to miss a change.
+    at a time may wait for the next view. Whenever the state differs from that of its last view, the iterator
+    returns a new view, even if `current` has already reported that state. The iterating thread sees each
+    entry of `changes` exactly once, either from the iterator or from its own calls to `current`.
 
     A daemon failure is reported as a view with the state UNKNOWN, not as an exception. If a call times out,
     no changes are lost and other callers are not affected. Once a watcher has connected, it cannot be used in
@@ -69,11 +69,18 @@ class QuorumWatcher(Iterator[QuorumView]):
     def __exit__(self, *exc_info: object) -> None:
         self.close()
 
+    def __iter__(self) -> Self:
+        aiter(self._watcher)
+        return self
+
     def __next__(self) -> QuorumView:
         return self.next_view()
 
     def next_view(self, *, timeout: float | None = None) -> QuorumView:
         """Return the next view. The first call returns immediately, and later calls wait for a change.
+
+        If the thread has just called `current`, a first `next_view` waits for a change too. The first `for`
+        loop starts immediately even then.
 
         Any timeout works, including 0: repeated calls detect the same changes and failures as one long call.
         A call can overrun its timeout by 50 ms, or by `patience` plus 0.2 s if corosync is hung or slow.
@@ -126,8 +133,7 @@ def watch_quorum(
     ```python
     with watch_quorum() as watcher:
         for view in watcher:
-            if not view.quorate:
-                stop_services()
+            print(view)
     ```
 
     See `votequorum_ipc.watch_quorum` for the arguments and errors.

@@ -7,11 +7,14 @@ call that was cancelled. Whether the iterating task gets that view depends on it
 |---|---|---|
 | `FRESH` | yes | yes |
 | `OVERLAPPING` | no | yes |
-| `EARLIER` | no | if the task's last view was QUORATE |
+| `EARLIER` | no | if the task relies on a QUORATE view |
 | `SAVED` | no | yes |
 | `SAVED_AND_VALID` | if no change is waiting | yes |
 
 In every case, the view must also tell the task something new, and must not have expired (see `expire`).
+
+The iterating task can also get views from `current`. Their changes count as seen. Their state doesn't replace
+that of the iterator's last view, because the code that acts on the state may only be in the loop.
 """
 
 from __future__ import annotations
@@ -77,7 +80,11 @@ class Handover:
         self._unseen = _ChangeLog(limit)
         """The changes up to the latest view that the iterator has not seen."""
         self._seen: QuorumView | None = None
-        """The iterator's last view."""
+        """The iterating task's last view, from the iterator or from `current`."""
+        self._iterated: QuorumView | None = None
+        """The iterator's last view. Before its first one, the view that its task already had, if any."""
+        self._has_loop = False
+        self._has_yielded = False
         self._last_reader: Hashable = None
         """The last task that received a view from `current`."""
         self._is_interrupted = False
@@ -112,21 +119,30 @@ class Handover:
         """Make `task` the iterator."""
         if self.iterator is None and self._last_reader == task:
             self._seen = self.latest  # The task already knows the state from `current`.
+            self._iterated = self.latest
         self.iterator = task
+
+    def begin_loop(self) -> None:
+        """Record that a `for` loop has begun. It needs a first view, even if its task knows the state."""
+        self._has_loop = True
 
     @property
     def quorate_ring(self) -> RingId | None:
-        """The ring of the iterator's last view, or None unless that view was QUORATE."""
-        if self._seen is None or not self._seen.quorate:
-            return None
-        return self._seen.ring_id
+        """The ring of the QUORATE view that the iterating task relies on, or None if there is none."""
+        for view in (self._seen, self._iterated):
+            if view is not None and view.quorate:
+                return view.ring_id
+        return None
 
     @property
     def has_update(self) -> bool:
         """Whether the latest view would tell the iterator something new."""
         if self.iterator is None or self.latest is None:
             return False
-        return bool(self._unseen.changes) or self._seen is None or self.latest.state is not self._seen.state
+        if self._unseen.changes or (self._has_loop and not self._has_yielded):
+            return True
+        state = self.latest.state
+        return any(view is None or view.state is not state for view in (self._seen, self._iterated))
 
     def expire(self) -> None:
         """Withhold the latest view, because it is too old to raise an alarm without another query.
@@ -154,16 +170,23 @@ class Handover:
         return True
 
     def take(self) -> QuorumView:
-        """Return the latest view with all changes that the iterator has not seen. They then count as seen."""
+        """Like `take_current`, but for a view that the iterator returns."""
+        self._iterated = self.latest
+        self._has_yielded = True
+        return self.take_current()
+
+    def take_current(self) -> QuorumView:
+        """Return the latest view with all changes that the task has not seen. They then count as seen."""
         view = self.latest
         assert view is not None
         self._seen = view
         self._expired = None
-        self.cancellations = 0
         unseen = self._unseen
         if len(unseen.changes) != len(view.changes) or unseen.dropped != view.dropped:
             view = replace(view, changes=tuple(unseen.changes), dropped=unseen.dropped)
         unseen.clear()
+        if not self.has_update:
+            self.cancellations = 0
         return view
 
     def read(self, task: Hashable) -> None:

@@ -19,7 +19,7 @@ import os
 import threading
 from collections.abc import AsyncIterator, Callable, Collection, Coroutine, Hashable, Iterator
 from contextlib import AbstractAsyncContextManager
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from .._runtime import backend
 from .._runtime.backend import checkpoint, current_time, shielded
@@ -60,9 +60,9 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
     """An async context manager and async iterator that yields `QuorumView`s. Create it with `watch_quorum`.
 
     Any number of tasks may call `current` concurrently, even while another task iterates. Only one task may
-    wait for the next view at a time. The iterating task sees each change exactly once. If that task also
-    calls `current`, the iterator skips the changes that `current` has already returned. Calls from other
-    tasks never cause the iterator to skip a change.
+    wait for the next view at a time. Whenever the state differs from that of its last view, the iterator
+    returns a new view, even if `current` has already reported that state. The iterating task sees each entry
+    of `changes` exactly once, either from the iterator or from its own calls to `current`.
 
     A daemon failure is reported as a view with the state UNKNOWN, not as an exception. Cancelling a call
     doesn't lose any changes or affect other callers. A loop that waits for the next view with a short timeout
@@ -116,9 +116,16 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         def __exit__(self, *exc_info: object) -> None:
             pass  # without this method, Python raises a generic error instead of calling __enter__()
 
+    def __aiter__(self) -> Self:
+        self._views.begin_loop()
+        return self
+
     @records_caller
     async def __anext__(self) -> QuorumView:
         """Return the next view. The first call returns immediately, and later calls wait for a change.
+
+        If the task has just called `current`, a first `anext` waits for a change too. The first `async for`
+        starts immediately even then.
 
         Raises:
             Busy: If another task is already waiting for the next view.
@@ -154,7 +161,7 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
                 view = await self._queries.run(self._refresh, after=queries_before_call)
         self._views.read(backend.current().current_task())
         if self._views.iterator == task and not self._iterating:
-            return self._views.take()
+            return self._views.take_current()
         return view
 
     async def aclose(self) -> None:
@@ -381,9 +388,11 @@ def watch_quorum(
     ```python
     async with watch_quorum() as watcher:
         async for view in watcher:
-            if not view.quorate:
-                await stop_services()
+            print(view)
     ```
+
+    Whenever a node fails, `view.quorate` is None for a few seconds on all other nodes. A service that stops
+    on `not view.quorate` therefore stops in every failover. `run_while_quorate` waits for the outcome.
 
     `view.changes` lists what happened since the previous view. The watcher doesn't update views in the
     background, so before acting on an old view, get a new one with `await watcher.current()`.

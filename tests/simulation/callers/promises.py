@@ -10,6 +10,7 @@ The faults determine a list of `Expectation`s. They come from the plan and the d
 5. A task that iterates, or is the only one, sees each announced change exactly once and in order.
 6. No call returns UNKNOWN, and the function doesn't stop, without a fault that explains it.
 7. A call overruns its timeout by no more than the bound.
+8. Promises 2 and 3 also hold for the iterator's views alone, whatever `current()` has returned to its task.
 
 In a slow event loop, the bounds grow by a number of turns. A slow loop explains no alarm.
 """
@@ -180,6 +181,7 @@ def violations(plan: Plan, record: Record, announced: Sequence[Announced]) -> It
     habits, results = plan.tasks[0], record.results[0]
     if habits.iterates:
         yield from _check_iteration(plan, habits, results, record.detours)
+        yield from _check_loop(plan, habits, results, record.detours)
     if len(plan.tasks) > 1:
         # Tasks that only call `current()` share the changes between them.
         results = list(itertools.dropwhile(lambda result: result.is_current, results))
@@ -301,6 +303,14 @@ def _check_iteration(
             continue
         state = "is still QUORATE" if belief else "is still not QUORATE"
         yield f"at {moment:.3f} the latest view {state}, {expected.describe(moment)}"
+
+
+def _check_loop(plan: Plan, habits: Habits, results: list[Result], detours: list[Period]) -> Iterator[str]:
+    """Promise 8. A first `current()` counts as the first view, because the program has no `for` loop."""
+    iterated = results[:1] + [result for result in results[1:] if not result.is_current]
+    calls = [(result.called_at, result.returned_at) for result in results if result.is_current]
+    for violation in _check_iteration(plan, habits, iterated, detours + calls):
+        yield f"apart from current(), {violation}"
 
 
 def _lag(plan: Plan, habits: Habits) -> float:

@@ -68,6 +68,15 @@ def test_watcher_does_not_report_stale_quorum(name):
     assert outcome.violation is None, "\n".join([outcome.violation, *outcome.trace])
 
 
+@pytest.mark.parametrize("timeout", [0, 0.1])
+@pytest.mark.parametrize("episodes", [DESERTION, HANG], ids=["desertion", "hang"])
+@pytest.mark.parametrize("backend", ["trio", "asyncio", "blocking"])
+def test_loop_learns_state_despite_current(backend, episodes, timeout):
+    careful = Habits(timeout=timeout, interval=0.7, mixed=1, waits_for_first_view=True)
+    outcome = run_plan(Plan(0, backend, episodes, end=32, tasks=(careful,)))
+    assert outcome.violation is None, "\n".join([outcome.violation, *outcome.trace])
+
+
 HICCUP = (Episode(Fault.HICCUP, start=1, resume=1, end=1.01),)
 SHORT_HANG = (Episode(Fault.HANG, start=9.9, resume=9.9, end=11.9),)
 

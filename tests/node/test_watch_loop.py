@@ -1,0 +1,104 @@
+"""A loop over a watcher learns the state, whatever `current` has returned in between."""
+
+import pytest
+import trio
+
+from harness.backends import all_backends, fail_after
+from harness.waiting import DEADLINE
+from votequorum_ipc import QuorumChanged, QuorumState, Timeout, blocking, watch_quorum
+from votequorum_ipc.testing import simulated_cluster, simulated_cluster_in_thread
+
+
+@pytest.fixture
+def cluster():
+    with simulated_cluster_in_thread(3) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def watcher(cluster):
+    with blocking.watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
+        yield watcher
+
+
+def assert_no_view(watcher):
+    with pytest.raises(Timeout):
+        watcher.next_view(timeout=0.05)
+
+
+@all_backends()
+async def test_loop_gets_state_that_current_saw(cluster):
+    steps = [
+        (lambda: cluster.partition({1}), QuorumState.NOT_QUORATE),
+        (cluster.heal, QuorumState.QUORATE),
+        (lambda: cluster.kill(1), QuorumState.UNKNOWN),
+    ]
+    async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
+        views = [await anext(watcher)]
+        for change, state in steps:
+            change()
+            with fail_after(DEADLINE):
+                views += [await watcher.current(), await anext(watcher)]
+            assert [view.state for view in views[-2:]] == [state, state]
+    changes = [change for view in views for change in view.changes]
+    assert [change.quorate for change in changes if isinstance(change, QuorumChanged)] == [False, True]
+
+
+@all_backends()
+async def test_async_for_starts_after_current(cluster):
+    async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
+        await watcher.current()
+        with fail_after(DEADLINE):
+            async for view in watcher:
+                assert (view.quorate, view.changes) == (True, ())
+                break
+
+
+def test_for_starts_after_current(watcher):
+    watcher.current()
+    assert_no_view(watcher)
+    assert iter(watcher).next_view(timeout=DEADLINE).quorate
+
+
+def test_second_for_waits_for_change(watcher):
+    next(iter(watcher))
+    assert_no_view(iter(watcher))
+
+
+def test_next_view_after_current_waits(cluster, watcher):
+    watcher.current()
+    assert_no_view(watcher)
+    cluster.partition({1})
+    watcher.current()
+    assert watcher.next_view(timeout=DEADLINE).quorate is False
+
+
+def test_loop_skips_change_that_current_saw(cluster, watcher):
+    watcher.next_view()
+    cluster.kill(3)
+    assert watcher.current().changes
+    assert_no_view(watcher)
+
+
+async def test_loop_ends_alarm_of_current(autojump_clock):
+    """The state equals that of the loop's last view, but the program may have acted on `current`."""
+    async with simulated_cluster(3) as cluster, watch_quorum(cluster.address(1)) as watcher:
+        await anext(watcher)
+        cluster.set_busy(1)
+        assert (await watcher.current()).quorate is None
+        cluster.set_busy(1, False)
+        with trio.fail_after(DEADLINE):
+            assert (await anext(watcher)).quorate
+
+
+async def test_zero_timeout_loop_beside_current(autojump_clock):
+    """Every call of the loop is cancelled, so the loop only gets the views that earlier calls have left."""
+    async with simulated_cluster(3) as cluster, watch_quorum(cluster.address(1)) as watcher:
+        view = await anext(watcher)
+        for groups, quorate in [([{1}], False), ([], True)]:
+            cluster.partition(*groups)
+            for _ in range(3):
+                await watcher.current()
+                with trio.move_on_after(0):
+                    view = await anext(watcher)
+            assert view.quorate is quorate
