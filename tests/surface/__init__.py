@@ -1,16 +1,17 @@
 """Tracks the public interface, so that a release never breaks programs that rely on it.
 
-`released.txt` lists every item that has been released. Run `python -m tests.surface` once per release to add
-the items from the current checkout.
+`released.txt` lists every item that is or was public. Run `python -m tests.surface` to add the new items from
+the current checkout.
 """
 
 from __future__ import annotations
 
+import functools
 import re
 from pathlib import Path
 
 from .compare import signatures
-from .items import surface
+from .items import names, surface
 
 _PYTHON_NAME = re.compile(r"\w+(\.\w+)+")
 
@@ -22,7 +23,14 @@ def released() -> dict[str, str]:
     return signatures(RELEASED.read_text(encoding="utf-8"))
 
 
+@functools.cache
+def public() -> dict[str, str]:
+    """Every public item in this checkout, with its parameters."""
+    return signatures("\n".join(surface()))
+
+
 def present() -> dict[str, str]:
-    """Return every item in this checkout. A released name counts as present if it can still be imported."""
-    names = [name.removeprefix("await ") for name in released()]
-    return signatures("\n".join(surface(name for name in names if _PYTHON_NAME.fullmatch(name))))
+    """Return the public items, and the released names that are no longer listed but can still be imported."""
+    paths = [name.removeprefix("await ") for name in released()]
+    importable = names(path for path in paths if _PYTHON_NAME.fullmatch(path))
+    return signatures("\n".join(importable)) | public()

@@ -1,4 +1,4 @@
-"""Finds items that were removed or restricted between two versions of the public interface.
+"""Finds items that were added, removed or restricted between two versions of the public interface.
 
 New items and new optional parameters are compatible changes.
 """
@@ -29,13 +29,29 @@ def breaks(old: Mapping[str, str], new: Mapping[str, str]) -> Iterator[str]:
             yield f"narrowed: {command}: {what} is needed now"
 
 
+def additions(old: Mapping[str, str], new: Mapping[str, str]) -> Iterator[str]:
+    """Yield each item and each parameter that only `new` has."""
+    for name, parameters in new.items():
+        if name not in old:
+            yield name
+        elif parameters != old[name]:
+            for keyword in sorted(keywords(parameters) - keywords(old[name])):
+                yield f"{name}: parameter {keyword}"
+
+
+def keywords(parameters: str) -> set[str]:
+    """The parameters that can be passed by name."""
+    parsed = arguments(parameters or "()")
+    return {each.arg for each in (*parsed.args, *parsed.kwonlyargs)}
+
+
 def narrowed(old: str, new: str) -> Iterator[str]:
     """Yield the reasons why a call that matched the old parameters may not match the new ones."""
     if not new:
         yield "it cannot be called now"
         return
     before, now = arguments(old), arguments(new)
-    named = {each.arg for each in (*now.args, *now.kwonlyargs)}
+    named = keywords(new)
     for each in (*before.args, *before.kwonlyargs):
         if each.arg not in named and not now.kwarg:
             yield f"no parameter {each.arg}"

@@ -1,8 +1,8 @@
 """Lists the items of the public interface.
 
-Names come from the `__all__` of every public module, and options come from click. To find the items that only
-appear at run time (JSON keys, exit codes, metrics and the environment variables passed to commands), we run
-commands against a simulated cluster.
+Names come from the API reference and the `__all__` of every public module, and options come from click. To
+find the items that only appear at run time (JSON keys, exit codes, metrics and the environment variables
+passed to commands), we run commands against a simulated cluster.
 """
 
 from __future__ import annotations
@@ -25,10 +25,13 @@ from typing import Any, Final
 
 import click
 from click.testing import CliRunner
+from construct import Construct
 
 import votequorum_ipc
 import votequorum_ipc_pytest
+from votequorum_ipc.addresses import KNOWN_SERVICES
 from votequorum_ipc.cli.app import app
+from votequorum_ipc.wire import Layout
 
 PACKAGE: Final = "votequorum_ipc"
 COMMAND: Final = "votequorum-ipc"
@@ -38,6 +41,7 @@ DOCUMENTED: Final = (
     "errors.error_from_code",
     "errors.error_from_errno",
     "explain.why_not_quorate",
+    "node.explain.why_not_quorate",
     "overview.Observer",
     "watch.CHANGE_LIMIT",
     "watch.PATIENCE",
@@ -45,6 +49,12 @@ DOCUMENTED: Final = (
     "wire.layout.response",
 )
 """Names from other modules that are public because the documentation imports them."""
+
+REFERENCE: Final = Path(__file__).parents[2] / "docs" / "reference"
+DIRECTIVE: Final = re.compile(r"^\.\. (?:auto|py:)(?:class|function|data|exception):: ([\w.]+)", re.MULTILINE)
+
+RETIRED_MODULES: Final = (f"{PACKAGE}.ipc.blocking_backend",)
+"""Aliases of modules that are now internal. Their recorded names must stay, but new members aren't public."""
 
 ASKED: Final = (
     *("status", "links", "health", "setvotes 2 2", "setexpected 5", "qdevice status"),
@@ -78,28 +88,34 @@ quorum {
 # --- names ---
 
 
-def names(more: Iterable[str]) -> Iterator[str]:
-    """Yield the public names with their parameters, and the members of classes.
-
-    Names in `more` are included if they exist.
-    """
-    for path, value in public(more):
-        if inspect.isclass(value):
+def names(paths: Iterable[str]) -> Iterator[str]:
+    """Yield the names that can be imported, with their parameters, and the members of classes."""
+    for path in paths:
+        home, _, name = path.rpartition(".")
+        try:
+            value = getattr(importlib.import_module(home), name)
+        except (ImportError, AttributeError):
+            continue
+        # Of our construct classes, only the constructors are documented.
+        if inspect.isclass(value) and not issubclass(value, Construct):
             yield from members(path, value)
         else:
             yield described(path, value)
 
 
-def public(more: Iterable[str]) -> Iterator[tuple[str, Any]]:
-    """Every public name and its value."""
+def public_names() -> Iterator[str]:
+    """Yield every name that is exported or documented, and the definition of every message."""
     for home in public_modules():
-        module = importlib.import_module(home)
-        for name in getattr(module, "__all__", ()):
-            yield f"{home}.{name}", getattr(module, name)
-    for path in (*(f"{PACKAGE}.{name}" for name in DOCUMENTED), *more):
-        home, _, name = path.rpartition(".")
-        with contextlib.suppress(ImportError, AttributeError):
-            yield path, getattr(importlib.import_module(home), name)
+        if home not in RETIRED_MODULES:
+            yield from (f"{home}.{name}" for name in getattr(importlib.import_module(home), "__all__", ()))
+    yield from (f"{PACKAGE}.{name}" for name in DOCUMENTED)
+    for page in REFERENCE.rglob("*.md"):
+        yield from DIRECTIVE.findall(page.read_text(encoding="utf-8"))
+    for service in KNOWN_SERVICES:
+        module = importlib.import_module(f"{PACKAGE}.wire.{service}")
+        for name, value in vars(module).items():
+            if isinstance(value, Layout) and not name.startswith("_"):
+                yield f"{module.__name__}.{name}"
 
 
 def public_modules() -> Iterator[str]:
@@ -116,9 +132,7 @@ def public_modules() -> Iterator[str]:
 
 def members(path: str, value: type) -> Iterator[str]:
     """Yield a class's constructor, its exception bases or enum values, and its attributes."""
-    make = inspect.getattr_static(value, "__init__")
-    is_made_elsewhere = issubclass(value, enum.Enum) or (make.__doc__ or "").startswith("Not public")
-    yield path if is_made_elsewhere else described(path, value)
+    yield path if issubclass(value, enum.Enum) else described(path, value)
     if issubclass(value, Exception):
         yield from (f"except {base.__name__} catches {path}" for base in value.__mro__[1:-2])
     if issubclass(value, enum.Enum):
@@ -173,7 +187,7 @@ def described(path: str, value: Any) -> str:
     bare = [
         each.replace(annotation=each.empty, default=each.default if each.default is each.empty else ...)
         for each in signature.parameters.values()
-        if each.name not in ("self", "cls")
+        if each.name not in ("self", "cls") and not each.name.startswith("_")
     ]
     text = str(signature.replace(parameters=bare, return_annotation=signature.empty))
     awaited = "await " if inspect.iscoroutinefunction(function) else ""
@@ -321,8 +335,8 @@ def keys(value: Any, path: str = "") -> Iterator[str]:
             yield from keys(below, f"{path.removesuffix('.')}[].")
 
 
-def surface(more: Iterable[str] = ()) -> list[str]:
-    """Every item, sorted. `more` are names outside of any `__all__`, such as earlier ones."""
+def surface() -> list[str]:
+    """Every public item, sorted."""
     fixtures = re.findall(r"^@pytest\.fixture.*\ndef (\w+)", inspect.getsource(votequorum_ipc_pytest), re.M)
-    found = {*names(more), *variables(), *options(app), *at_work()}
+    found = {*names(public_names()), *variables(), *options(app), *at_work()}
     return sorted(found | {f"fixture {name}" for name in fixtures})

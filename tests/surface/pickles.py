@@ -86,7 +86,7 @@ def public_classes():
 
 
 def placeholder(cls):
-    """Return an instance and its field names, or None. The value of each field is the field's name."""
+    """Return an instance and its public field names, or None. The value of each field is its name."""
     if issubclass(cls, enum.Enum):
         return list(cls), []
     if hasattr(cls, "_fields"):
@@ -97,7 +97,7 @@ def placeholder(cls):
     instance = object.__new__(cls)
     for name in names:
         object.__setattr__(instance, name, name)
-    return instance, names
+    return instance, [name for name in names if not name.startswith("_")]
 
 
 def encode(value):

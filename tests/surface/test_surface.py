@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from . import present, released
-from .compare import breaks, signatures
+from . import present, public, released
+from .compare import additions, breaks, signatures
 
 BEFORE = """
 votequorum_ipc.Thing(name, size=...)
@@ -13,10 +13,25 @@ await votequorum_ipc.Thing.close()
 json status: quorum.quorate
 votequorum-ipc status, not quorate: exit 2
 """
+EXTENDED = BEFORE.replace("size=...", "size=..., colour=...") + "votequorum_ipc.Other\n"
 
 
 def test_no_breaking_changes():
     assert sorted(breaks(released(), present())) == [], "give it back, or an earlier name for it"
+
+
+def test_public_items_are_recorded():
+    """Event streams are exempt, because it depends on timing which events they contain."""
+    streams = ("json monitor", "json qdevice run")
+    unrecorded = [item for item in additions(released(), public()) if not item.startswith(streams)]
+    assert unrecorded == [], "make these private, or record them with `python -m tests.surface`"
+
+
+def test_new_names_and_parameters_are_detected():
+    assert list(additions(signatures(BEFORE), signatures(EXTENDED))) == [
+        "votequorum_ipc.Thing: parameter colour",
+        "votequorum_ipc.Other",
+    ]
 
 
 @pytest.mark.parametrize(
@@ -35,5 +50,4 @@ def test_removed_or_narrowed_api_is_detected(line, instead, said):
 
 
 def test_adding_to_api_is_not_a_breaking_change():
-    more = BEFORE.replace("size=...", "size=..., colour=...") + "votequorum_ipc.Other\n"
-    assert list(breaks(signatures(BEFORE), signatures(more))) == []
+    assert list(breaks(signatures(BEFORE), signatures(EXTENDED))) == []
