@@ -71,6 +71,12 @@ def test_mypy_rejects_misspelled_import(tmp_path):
     assert 'no attribute "RingID"' in errors[1]
 
 
+def test_import_on_macos_names_linux():
+    program = "import errno, sys; sys.platform = 'darwin'; del errno.EBADE; import votequorum_ipc"
+    result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
+    assert result.stderr.splitlines()[-1].startswith("ImportError: votequorum_ipc requires Linux")
+
+
 def test_import_avoids_costly_modules():
     """The clients don't need these modules, and every script would pay for them."""
     program = (

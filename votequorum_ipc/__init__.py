@@ -6,7 +6,13 @@ synchronous versions for programs without an event loop. `wire` defines the mess
 is a general libqb client.
 """
 
+import errno
 from typing import TYPE_CHECKING
+
+# The modules below need Linux's constants. If we tested `sys.platform` instead, type checkers on other
+# systems would treat the rest of this file as unreachable.
+if not hasattr(errno, "EBADE"):
+    raise ImportError("votequorum_ipc requires Linux; on other systems, use a container or a virtual machine")
 
 from . import blocking as blocking
 from . import errors as errors
