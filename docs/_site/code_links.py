@@ -7,6 +7,7 @@ omit the package, and may have a leading "await" or a trailing "()".
 
 from __future__ import annotations
 
+import html
 import re
 from typing import Any, Final
 
@@ -41,12 +42,11 @@ def link_code(app: Any, doctree: nodes.document, docname: str) -> None:
 
 def _allow_line_breaks(literal: nodes.literal) -> None:
     """Allow line breaks after underscores and dots, so that long names fit in table cells."""
-    name = literal.astext()
+    parts = re.split(r"(?<=[_.])(?=\w)", literal.astext())
+    markup = "<wbr>".join(html.escape(part, quote=False) for part in parts)
     literal.clear()
-    for index, part in enumerate(re.split(r"(?<=[_.])(?=\w)", name)):
-        if index > 0:
-            literal += nodes.raw("", "<wbr>", format="html")
-        literal += nodes.Text(part)
+    # Sphinx indexes each node separately, so the search only finds the name if it stays in one node.
+    literal += nodes.raw("", markup, format="html")
 
 
 def _is_inside(node: nodes.Node, *kinds: type[nodes.Node]) -> bool:

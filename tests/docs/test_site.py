@@ -65,6 +65,20 @@ def test_unpublished_security_findings_are_not_on_site() -> None:
     assert [page for page in pages if re.search(r"\]\([^)]*findings/", (ROOT / page).read_text())] == []
 
 
+def test_names_in_tables_are_searchable(tmp_path: Path) -> None:
+    """The line breaks that we allow inside a name must not split it in the search index."""
+    (tmp_path / "conf.py").write_text(
+        f"import sys; sys.path.insert(0, {str(ROOT / 'docs' / '_site')!r})\n"
+        "from code_links import link_code\n"
+        "def setup(app): app.connect('doctree-resolved', link_code)\n"
+    )
+    (tmp_path / "index.rst").write_text("Names\n=====\n\n.. csv-table::\n\n   ``QUORUM_NODE_ID=<id>``\n")
+    site = tmp_path / "site"
+    subprocess.run([sys.executable, "-m", "sphinx", "-q", tmp_path, site], check=True)
+    assert '"quorum_node_id"' in (site / "searchindex.js").read_text()
+    assert "QUORUM_<wbr>NODE_<wbr>ID=&lt;id&gt;" in (site / "index.html").read_text()
+
+
 def test_subcommands_have_pages() -> None:
     pages = {page.words for page in command_pages()}
     assert {(name,) for name in COMMANDS} <= pages
