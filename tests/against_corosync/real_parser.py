@@ -23,6 +23,9 @@ ADDRESSES = (
 NAMES = {f"host{node}": f"10.77.0.{node}" for node in range(1, 7)}
 """The entries in the host's /etc/hosts."""
 
+NORMAL_PRIORITY = ("prlimit", "--rtprio=0", "--nice=0", "setpriv", "--bounding-set=-sys_nice")
+"""Keeps corosync from raising its priority. Adding `sched_rr: no` would change the file under test."""
+
 
 @dataclass(frozen=True)
 class Reading:
@@ -46,7 +49,7 @@ class RealParser(Daemon):
         file = self.directory / "corosync.conf"
         file.write_bytes(content)
         self.log.unlink(missing_ok=True)
-        self._process = self.host.start([program(), "-f", "-c", str(file)], self.log)
+        self._process = self.host.start([*NORMAL_PRIORITY, program(), "-f", "-c", str(file)], self.log)
         try:
             reading = eventually(self._reading, otherwise=self.log_tail)
         finally:
@@ -84,6 +87,8 @@ def real_parser(directory: Path) -> Iterator[RealParser]:
             "mount -t tmpfs tmpfs /var/lib/corosync",
             "mount -t tmpfs tmpfs /var/log",
             "mkdir /var/log/corosync /var/log/cluster",
+            # If corosync is denied real-time priority, it moves itself to the root cgroup and retries.
+            "if [ -d /sys/fs/cgroup ]; then mount -t tmpfs tmpfs /sys/fs/cgroup; fi",
         ]
         host.run(["sh", "-ec", "\n".join(commands)], check=True)
         yield RealParser(host, Config(), directory)

@@ -65,6 +65,11 @@ def test_sample_files_are_parsed_like_corosync(file: int, corosync: RealParser) 
     check(content, corosync)
 
 
+def test_file_cannot_raise_priority(corosync: RealParser) -> None:
+    assert not corosync.read(edited(0, []) + b"logging {\nto_stderr: yes\n}\n").refusal
+    assert "Could not set SCHED_RR" in corosync.log_text()
+
+
 def test_node_with_zero_address_never_joins(corosync: RealParser) -> None:
     """The node id derived from 0.0.0.0 is 0, so the node never joins."""
     content = edited(1, []).replace(b"ring0_addr: 10.77.0.2", b"ring0_addr: 0.0.0.0")

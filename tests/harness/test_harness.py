@@ -35,6 +35,14 @@ async def test_c_libraries_can_query_daemon(daemon: Daemon) -> None:
     await eventually_async(lambda: not daemon.connections(), otherwise="connections are gone")
 
 
+def test_daemon_has_normal_priority(knet_daemon: Daemon) -> None:
+    """A daemon that spins at a raised priority stalls the machine. knet's threads count too."""
+    for task in Path(f"/proc/{knet_daemon.pid}/task").iterdir():
+        thread = int(task.name)
+        assert os.sched_getscheduler(thread) == os.sched_getscheduler(0)
+        assert os.getpriority(os.PRIO_PROCESS, thread) >= os.getpriority(os.PRIO_PROCESS, 0)
+
+
 def test_quorumtool_can_query_daemon(daemon: Daemon) -> None:
     shown = daemon.run(["corosync-quorumtool", "-s"], check=True)
     assert "Quorate:          Yes" in shown.stdout
