@@ -129,7 +129,8 @@ class Host:
         """Return a command line that runs `argv` on this host."""
         if uid or gid:
             require_real_root()
-        enter = ["nsenter", f"--target={self.pid}", "--net", "--mount", f"--wd={Path.cwd()}", "--"]
+        # Without --root, entering the mount namespace would leave a chroot.
+        enter = ["nsenter", f"--target={self.pid}", "--net", "--mount", "--root", f"--wd={Path.cwd()}", "--"]
         user = ["setpriv", f"--reuid={uid}", f"--regid={gid}", "--clear-groups", "--"] if uid or gid else []
         return [*enter, *user, *argv]
 
