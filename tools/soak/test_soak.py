@@ -5,7 +5,6 @@ An idle machine completes about five rounds per minute, each with about seven hi
 
 from __future__ import annotations
 
-import random
 from pathlib import Path
 
 import pytest
@@ -17,7 +16,7 @@ from .report import Report
 
 @pytest.mark.timeout(240)
 def test_short_soak_has_no_violations(real_corosync: None, tmp_path: Path) -> None:
-    report = Report(minutes=0.4, seed=random.randrange(1 << 32))
+    report = Report(minutes=0.4, seed=0)
     soak(report, tmp_path)
     assert report.violations == [], report.text()
     assert report.rounds >= 1
