@@ -19,7 +19,7 @@ def test_example_prints_the_documented_output(start_daemon, transport, arguments
     """The example must print the documented output and unregister its device."""
     nodes = (Node(1), Node(2, "127.0.0.2"))
     node = start_daemon(Config(nodes=nodes, transport=transport, device=Device(votes=None)))
-    [documented] = re.findall(r"```console\n\$ [^\n]*\n(.*?)```", PAGE, re.DOTALL)
+    [documented] = re.findall(r"```console\n(.*?)```", PAGE, re.DOTALL)
     result = node.run([sys.executable, *arguments])
     assert (result.returncode, result.stderr, result.stdout) == (0, "", documented)
     flags = re.search(r"Flags:.*", node.run(["corosync-quorumtool", "-s"]).stdout)[0]
