@@ -38,8 +38,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: c, instance: b}
             exp_annotations:
-              summary: not all nodes of b's cluster can reach each other
-              description: "The membership keeps changing, and programs that use cpg are blocked. Run votequorum-ipc links on each node to find the broken path."
+              summary: the membership of b changes without a quorum decision
+              description: "Some nodes cannot reach each other or keep restarting, or a quorum device is hung. Programs that use cpg are blocked. Run votequorum-ipc links on each node."
   - name: an unreadable node list, and a corosync that is down
     interval: 15s
     input_series:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import socket
 import subprocess
 import sys
@@ -152,3 +153,12 @@ def test_missing_procfs_is_not_an_error(monkeypatch: pytest.MonkeyPatch) -> None
     monkeypatch.setattr(diagnosis, "proc_text", missing)
     assert diagnosis.listening_sockets() == set()
     assert diagnosis._id_in_parent_namespace(7, "uid_map") == 7
+
+
+def test_try_again_says_where_to_look() -> None:
+    """Retrying never helps if corosync is hung, or cannot form its first membership."""
+    full_backlog = diagnosis.unreachable("cmap", None, "it", BlockingIOError(errno.EAGAIN, "full"))
+    refusal = diagnosis.refusal("cmap", "it", errno.EAGAIN)
+    assert "hung" in str(full_backlog)
+    assert "membership" in str(refusal)
+    assert all("its log" in str(error) for error in (full_backlog, refusal))

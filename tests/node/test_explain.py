@@ -168,3 +168,18 @@ async def test_partial_connectivity_is_explained() -> None:
     [remark] = connectivity_remarks(status, links)
     assert remark.startswith("node3 is connected, but not a member: ")
     assert "with node2, which this node cannot reach" in remark
+
+
+@pytest.mark.parametrize("rings", [0, 1, 3])
+@pytest.mark.parametrize("device_on", [None, 1, 2])
+async def test_pending_decision_lists_causes(rings: int, device_on: int | None) -> None:
+    """The device of any member can delay the decision, but only once a new ring has formed."""
+    async with simulated_cluster(nodes=2, device=DeviceConfig() if device_on else None) as cluster:
+        if device_on:
+            cluster.qdevice(device_on)
+        status = await cluster_status(cluster.address(1))
+    message = why_not_quorate(replace(status, quorate=False, being_decided=True, rings_since=rings))
+    assert ("device has not voted" in message) == bool(device_on and rings)
+    causes, _, advice = message.partition("If this lasts")
+    assert ", or " in causes
+    assert advice

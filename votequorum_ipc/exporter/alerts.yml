@@ -22,8 +22,8 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "not all nodes of {{ $labels.instance }}'s cluster can reach each other"
-          description: "The membership keeps changing, and programs that use cpg are blocked. Run votequorum-ipc links on each node to find the broken path."
+          summary: "the membership of {{ $labels.instance }} changes without a quorum decision"
+          description: "Some nodes cannot reach each other or keep restarting, or a quorum device is hung. Programs that use cpg are blocked. Run votequorum-ipc links on each node."
       - alert: QuorumExporterDown
         # Also fires, with a service label, if only a part of the exporter's data is missing.
         expr: (max by (job, instance) (max_over_time(ha_cluster_scrape_success{collector="corosync"}[1d])) unless on (job, instance) ha_cluster_scrape_success{collector="corosync"}) or (ha_cluster_corosync_service_up == 0 and on (job, instance) ha_cluster_scrape_success{collector="corosync"} == 1)

@@ -78,8 +78,8 @@ METRICS: Final = (
     ),
     Metric(
         "corosync_undecided_memberships",
-        "Number of membership changes since the last quorum decision. A value greater than 1 means that "
-        "some nodes cannot reach each other",
+        "Number of membership changes since the last quorum decision. If it stays above 1, "
+        "some nodes probably cannot reach each other or keep restarting",
     ),
     Metric(
         "corosync_quorum_votes",

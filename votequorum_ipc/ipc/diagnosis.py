@@ -47,7 +47,11 @@ def unreachable(service: str, address: Address, where: str, error: OSError) -> C
     if error.errno in (errno.ECONNREFUSED, errno.ENOENT):
         return Library(_explain_no_listener(service, address, where))
     if error.errno == errno.EAGAIN:
-        return error_from_errno(error.errno, f"the listen backlog of {where} is full; try again later")
+        message = (
+            f"the listen backlog of {where} is full, so {_server_name(service)} is overloaded, hung or "
+            "stopped; try again later. If this lasts, check the state of its process and its log"
+        )
+        return error_from_errno(error.errno, message)
     return error_from_errno(error.errno, f"cannot connect to {where}: {error.strerror}")
 
 
@@ -62,7 +66,7 @@ def _explain_no_listener(service: str, address: Address, where: str) -> str:
                 candidate = template.replace("{service}", service)
                 return (
                     f"{_server_name(service)} is listening on {candidate}, but this program tried {where}. "
-                    f"This happens when only one of the two processes can see {FORCE_FILESYSTEM_SOCKETS}. "
+                    f"This can happen if only one of the two processes can see {FORCE_FILESYSTEM_SOCKETS}. "
                     f"Make that file visible to both or neither, or use the address {template!r}"
                 )
 
@@ -71,11 +75,11 @@ def _explain_no_listener(service: str, address: Address, where: str) -> str:
 
     others = [name for name in KNOWN_SERVICES if name != service and _listens(name, address, listening)]
     if others:
-        hint = "corosync may still be starting up"
+        hint = "corosync may still be starting up, or be shutting down. If this lasts, check its log"
         if service == "votequorum":
             hint = (
-                "If corosync has finished starting up, set 'provider: corosync_votequorum' in the quorum "
-                "section of corosync.conf and restart corosync"
+                "Unless corosync is starting up or shutting down, set 'provider: corosync_votequorum' in the "
+                "quorum section of corosync.conf and restart corosync"
             )
         return (
             f"corosync is running, but its {service} service is not: nothing is listening on {where} "
@@ -176,7 +180,11 @@ def refusal(service: str, where: str, number: int) -> CsError:
     if number == errno.EACCES:
         message = _explain_access_denied(service, where)
     elif number == errno.EAGAIN and service in KNOWN_SERVICES:
-        message = f"corosync is still starting up and is not accepting connections on {where} yet; try again"
+        # corosync accepts clients only after its first synchronization, which may never complete.
+        message = (
+            f"corosync is not accepting connections on {where} yet: it is still starting up, or cannot form "
+            "its first membership; try again. If this lasts, check its log, the network and the firewall"
+        )
     elif number == errno.EMFILE:
         message = f"{_server_name(service)} is out of file descriptors and refused the connection on {where}"
     elif number == errno.ENOSPC:

@@ -93,8 +93,8 @@ async def set_up(
             raise Library(f"the connection to {where} broke during setup: {error.strerror}") from error
         if len(raw) < CONNECTION_RESPONSE.least_size:
             raise Library(
-                f"{where} closed the connection during the handshake; either the server is shutting down, or "
-                f"it is not the libqb service {service!r}"
+                f"{where} closed the connection during the handshake; the server is shutting down, has "
+                f"crashed or is out of resources, or it is not the libqb service {service!r}. Check its log"
             )
         response = CONNECTION_RESPONSE.decode(raw)
         if response.error:

@@ -72,8 +72,8 @@ def why_undecided(status: ClusterStatus) -> str:
     """Explain a pending quorum decision.
 
     Returns:
-        A message such as "a quorum decision has been pending for at least 12 s (previously quorate). The
-        quorum device has not voted yet", or an empty string if no decision is pending.
+        A message such as "a quorum decision has been pending for at least 12 s (previously quorate)",
+        followed by the possible causes, or an empty string if no decision is pending.
     """
     if not status.being_decided:
         return ""
@@ -87,16 +87,34 @@ def why_undecided(status: ClusterStatus) -> str:
         summary = "a quorum decision is pending"
     summary += " (previously quorate)" if status.quorate_before else " (previously not quorate)"
 
+    return f"{summary}. {_causes_of_delay(status)}"
+
+
+def _causes_of_delay(status: ClusterStatus) -> str:
+    """List what may be delaying a quorum decision, and where to look."""
+    # corosync waits for the device of every member, so the state of the local device rules out nothing.
+    has_device = status.info is not None and status.info.qdevice_votes > 0
     if status.rings_since > 1:
+        causes = "some nodes cannot reach each other, or nodes are joining and leaving"
+        if has_device:
+            causes += ", or a quorum device has not voted yet"
+        # The count comes from ring sequence numbers, which also jump if a joining node has a higher one.
         return (
-            f"{summary}. {status.rings_since} memberships have formed since the last decision. This means "
-            "that some nodes cannot reach each other. Programs that use cpg are blocked in the meantime. "
-            "Repair the network, or stop corosync on the node at fault: look for a node that only some of "
-            "the others can reach, or that is missing from another node's corosync.conf"
+            f"Up to {status.rings_since} memberships have formed since the last decision: {causes}. "
+            "Programs that use cpg are blocked in the meantime. If this lasts, run 'votequorum-ipc links' on "
+            "each node. Repair or stop any node that only some of the others can reach, that keeps "
+            "restarting, or that is missing from another node's corosync.conf"
         )
-    if status.waits_for_device:
-        return f"{summary}. The quorum device has not voted yet"
-    return f"{summary}. Nodes are joining or leaving, or have failed, or corosync was just paused"
+    # The wait for the device only begins once a new ring has formed.
+    if status.rings_since == 1 and has_device:
+        return (
+            "The quorum device has not voted yet on every member, or the nodes are still synchronizing. "
+            "If this lasts, check the logs of the device and corosync on each node"
+        )
+    return (
+        "Nodes are joining or leaving, or have failed, or the network is faulty, or corosync was just "
+        "paused. If this lasts, check corosync's log"
+    )
 
 
 def why(view: QuorumView) -> str:

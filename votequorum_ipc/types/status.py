@@ -186,8 +186,8 @@ class ClusterStatus:
         margin: How many more failures this partition can tolerate; None if unknown.
         being_decided: Whether a quorum decision is pending, because nodes have left or joined since the
             previous decision.
-        rings_since: The number of memberships formed since the last quorum decision. A value greater than 1
-            means that the nodes cannot agree on a membership.
+        rings_since: The number of memberships formed since the last quorum decision. This is an upper bound.
+            If it keeps growing, the nodes cannot agree on a membership.
         undecided_for: A lower bound on how long the quorum decision has been pending, in seconds. We may have
             connected after the wait began, so the duration that we measured can be too short. We therefore
             also use `rings_since` to estimate the duration, and report whichever is longer. The estimate

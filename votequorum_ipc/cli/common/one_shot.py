@@ -41,8 +41,8 @@ async def _with_timeout(main: Coroutine[Any, Any, T], seconds: float) -> T:
     if context is not None and "timeout" in context.params:
         advice += ", or increase --timeout"
     raise Timeout(
-        f"corosync did not respond within {seconds:g} s; it may be stopped, or waiting for other nodes or a "
-        f"quorum device. {advice}"
+        f"corosync did not respond within {seconds:g} s; it may be stopped, hung, overloaded, or waiting for "
+        f"other nodes or a quorum device. {advice}"
     )
 
 
