@@ -98,7 +98,7 @@ tests:
           - exp_labels: {severity: warning, job: c, instance: a}
             exp_annotations:
               summary: a would lose quorum on the next failure
-              description: A node is missing, or the quorum device does not vote.
+              description: A node is missing, the quorum device does not vote, or the configuration has no votes to spare. Run votequorum-ipc health on that node.
   - name: a node that is missing for longer than a restart takes
     interval: 1m
     input_series:
@@ -127,7 +127,7 @@ tests:
           - exp_labels: {severity: warning, job: c, instance: a}
             exp_annotations:
               summary: the quorum device is not casting a vote for a
-              description: &device Its daemon is stopped or hung, or it votes for no node.
+              description: &device It is stopped or hung, cannot reach qnetd or its storage, or votes no. Check its log on that node.
           - exp_labels: {severity: warning, job: d, instance: g}
             exp_annotations: {summary: the quorum device is not casting a vote for g, description: *device}
   - name: a link of a member is down, and so are those of a node that has left

@@ -18,13 +18,15 @@ from typing import Any
 import pytest
 import trio
 
-from harness.waiting import eventually
+from harness.waiting import DEADLINE, eventually
 from tools.monitoring import day
 from tools.monitoring.document import ALERTS, DOCUMENT, NAME, alerts, document
+from votequorum_ipc.cli.health import FIGURES, judged
 from votequorum_ipc.exporter.metrics import METRICS
+from votequorum_ipc.node.overview import Observer
 from votequorum_ipc.testing import DeviceConfig, SimulatedCluster, simulated_cluster
 
-from .prometheus import DIRECTORY, needs_prometheus
+from .prometheus import DIRECTORY, firing_alerts, needs_prometheus
 from .scraping import exporter
 
 DASHBOARD = json.loads((DIRECTORY / "dashboard.json").read_text())
@@ -57,6 +59,32 @@ def test_promtool_accepts_alert_rules(what: str, file: str) -> None:
 def test_all_alerts_have_unit_tests() -> None:
     tested = (DIRECTORY / "alerts_test.yml").read_text()
     assert [name for name in alerts() if f"alertname: {name}" not in tested] == []
+
+
+@needs_prometheus
+@pytest.mark.parametrize(
+    ("votes", "device_votes", "is_split", "is_zero"),
+    [
+        pytest.param([True], 1, False, True, id="one node needs the device"),
+        pytest.param([True, True], 2, False, True, id="two nodes need the device"),
+        pytest.param([True, True], 1, False, False, id="healthy"),
+        pytest.param([True, False], 1, True, True, id="a split is no standby"),
+    ],
+)
+async def test_margin_alert_agrees_with_health(
+    votes: list[bool], device_votes: int, is_split: bool, is_zero: bool, tmp_path: Path
+) -> None:
+    overviews = {}
+    async with simulated_cluster(nodes=len(votes), device=DeviceConfig(votes=device_votes)) as cluster:
+        if is_split:
+            cluster.partition({1}, {2})
+        for node, vote in enumerate(votes, 1):
+            cluster.qdevice(node, vote)
+        for node in cluster.config.nodeids:
+            async with Observer(cluster.address(node), seconds=DEADLINE) as observer:
+                overviews[node] = await observer.read()
+    assert (judged(overviews[1], FIGURES, {}).figures["margin"] == 0) == is_zero
+    assert ("QuorumMarginZero" in firing_alerts(overviews, tmp_path)) == is_zero
 
 
 class Prometheus:

@@ -6,8 +6,6 @@ stayed the same for an hour.
 
 from __future__ import annotations
 
-import json
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -17,12 +15,10 @@ from harness.cluster import Cluster
 from harness.config import SLOW_TOTEM, Config, Device, Node
 from tests.conftest import StartCluster
 from tests.qdevice.support import ALIVE, devices, no, yes
-from tools.monitoring.document import alerts
 from votequorum_ipc.cli.health import FIGURES, Health, judged
-from votequorum_ipc.exporter.collector import CorosyncCollector
 from votequorum_ipc.node.overview import Observer, Overview
 
-from .prometheus import DIRECTORY, needs_prometheus
+from .prometheus import firing_alerts, needs_prometheus
 
 pytestmark = pytest.mark.extended
 
@@ -46,13 +42,7 @@ async def test_healthy_cluster_fires_no_alerts(
     voting = [*cluster] if config.device else []
     async with devices(*voting, vote=lambda node: yes if node is cluster[1] else no):
         overviews = await _settled(cluster, voting=bool(config.device))
-    series = [line for node, overview in overviews.items() for line in _series(f"node{node}", overview)]
-    rules = [{"eval_time": f"{minutes}m", "alertname": name} for minutes in (12, 60) for name in alerts()]
-    tests = [{"interval": "1m", "input_series": series, "alert_rule_test": rules}]
-    file = tmp_path / "healthy.yml"
-    file.write_text(json.dumps({"rule_files": [str(DIRECTORY / "alerts.yml")], "tests": tests}))
-    done = await trio.run_process(["promtool", "test", "rules", str(file)], capture_stdout=True, check=False)
-    assert done.returncode == 0, done.stdout.decode()
+    assert firing_alerts(overviews, tmp_path) == set()
     assert {
         node: _health(overview).line() for node, overview in overviews.items() if _health(overview).state
     } == {}
@@ -78,14 +68,6 @@ def _complete(overview: Overview, *, voting: bool) -> bool:
         return False
     # A device is alive from its first poll on, whether it votes yes or no.
     return not voting or all(ALIVE in member.info.flags for member in overview.status.members)
-
-
-def _series(instance: str, overview: Overview) -> Iterator[dict[str, str]]:
-    for family in CorosyncCollector(lambda: overview).collect():
-        for sample in family.samples:
-            labels = {**sample.labels, "job": "c", "instance": instance}
-            inside = ",".join(f"{key}={json.dumps(value)}" for key, value in labels.items())
-            yield {"series": f"{sample.name}{{{inside}}}", "values": f"{float(sample.value)}x60"}
 
 
 def _health(overview: Overview) -> Health:

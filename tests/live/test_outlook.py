@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from votequorum_ipc import blocking
-from votequorum_ipc.cluster import ClusterConfig, NodeConfig, TieBreaker
+from votequorum_ipc.cluster import ClusterConfig, DeviceConfig, NodeConfig, TieBreaker
 from votequorum_ipc.live.outlook import outlook
 from votequorum_ipc.testing import SimulatedClusterProxy, simulated_cluster_in_thread
 from votequorum_ipc.types import ClusterStatus
@@ -51,3 +51,20 @@ def test_failure_forecast_notes_if_already_inquorate() -> None:
         status = status_of(cluster)
     sentence = outlook(status, 1, status.names)
     assert sentence == "If node1 fails, there is no quorum to lose"
+
+
+@pytest.mark.parametrize(
+    ("name", "second_vote", "effect"),
+    [
+        ("Qdevice", True, "keeps quorum"),
+        ("Qdevice", False, "LOSES quorum"),
+        ("lease", True, "keeps quorum if the device then votes for the rest"),
+        ("lease", False, "LOSES quorum unless the device switches its vote"),
+    ],
+)
+def test_forecast_with_device(name: str, second_vote: bool, effect: str) -> None:
+    with simulated_cluster_in_thread(2, device=DeviceConfig()) as cluster:
+        cluster.qdevice(1, name=name)
+        cluster.qdevice(2, second_vote, name=name)
+        status = status_of(cluster)
+    assert outlook(status, 1, status.names) == f"If node1 fails, the cluster {effect}"

@@ -144,3 +144,15 @@ def test_fatal_set_includes_the_qdevice_holder() -> None:
     config = ClusterConfig.of(4, device=DeviceConfig(votes=1))
     running = Running(started(config), frozenset({1})).polled()
     assert running.told(2) == Margin(True, 1, (1, 4), (), True, standby=True)
+
+
+@pytest.mark.parametrize("votes", [(1, 1), (1, 1, 1), (1, 1, 1, 1), (1, 1, 1, 1, 1), (2, 1, 1, 1), (3, 1)])
+@pytest.mark.parametrize("device_votes", [1, 2])
+def test_reservation_if_device_is_needed(votes: tuple[int, ...], device_votes: int) -> None:
+    nodes = tuple(NodeConfig(nodeid, count) for nodeid, count in enumerate(votes, 1))
+    device = DeviceConfig(votes=device_votes)
+    running = whole(ClusterConfig(nodes, device=device, expected_votes=sum(votes) + device_votes))
+    found = running.told(1)
+    without_vote = Running(running.cluster, frozenset()).survived()
+    assert found.unconditional == without_vote
+    assert ("if the quorum device" in str(found)) == (without_vote < running.survived())

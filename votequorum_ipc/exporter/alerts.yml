@@ -39,13 +39,14 @@ groups:
           summary: "quorum metrics from {{ $labels.instance }} are stale"
           description: "The exporter that wrote the textfile was killed, or the clocks are out of sync."
       - alert: QuorumMarginZero
-        # Excludes one-node clusters, and clusters where a standby quorum device can take over the vote.
-        expr: (ha_cluster_corosync_margin_nodes == 0 and on (job, instance) count by (job, instance) (ha_cluster_corosync_node_member) > 1) unless on (job) (ha_cluster_corosync_device_alive == 1 and on (job, instance) ha_cluster_corosync_device_voting == 0 and on (job) ha_cluster_corosync_device_voting == 1)
+        # Quorum depends on one of several nodes, or on the device. Excludes clusters where a standby device can take
+        # over the vote. corosync-qdevice, whose name is Qdevice, is never on standby.
+        expr: ((ha_cluster_corosync_margin_nodes == 0 and on (job, instance) count by (job, instance) (ha_cluster_corosync_node_member) > 1) or (ha_cluster_corosync_margin_nodes and on (job, instance) ha_cluster_corosync_device_voting == 1 and on (job, instance) sum by (job, instance) (ha_cluster_corosync_member_votes{node_id!="0"}) < on (job, instance) ha_cluster_corosync_quorum_votes{type="quorum"})) unless on (job) (ha_cluster_corosync_device_alive == 1 and on (job, instance) ha_cluster_corosync_device_voting == 0 and on (job, instance) ha_cluster_corosync_quorate == 1 and on (job) (ha_cluster_corosync_device_voting == 1 unless on (job, instance) ha_cluster_corosync_member_votes{node_id="0", node="Qdevice"}))
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} would lose quorum on the next failure"
-          description: "A node is missing, or the quorum device does not vote."
+          description: "A node is missing, the quorum device does not vote, or the configuration has no votes to spare. Run votequorum-ipc health on that node."
       - alert: QuorumNodeMissing
         expr: ha_cluster_corosync_node_member == 0
         for: 5m
@@ -53,12 +54,12 @@ groups:
         annotations:
           summary: "{{ $labels.node }} is not in the membership of {{ $labels.instance }}"
       - alert: QuorumDeviceNotVoting
-        expr: ha_cluster_corosync_device_alive == 0 or (ha_cluster_corosync_device_voting == 0 unless on (job) ha_cluster_corosync_device_voting == 1)
+        expr: ha_cluster_corosync_device_alive == 0 or (ha_cluster_corosync_device_voting == 0 unless on (job) (ha_cluster_corosync_device_voting == 1 unless on (job, instance) ha_cluster_corosync_member_votes{node_id="0", node="Qdevice"}))
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "the quorum device is not casting a vote for {{ $labels.instance }}"
-          description: "Its daemon is stopped or hung, or it votes for no node."
+          description: "It is stopped or hung, cannot reach qnetd or its storage, or votes no. Check its log on that node."
       - alert: CorosyncLinkDown
         expr: ha_cluster_corosync_link_connected == 0 and on (job, instance, node_id) ha_cluster_corosync_node_member == 1
         for: 1m

@@ -37,7 +37,12 @@ def _effect(status: ClusterStatus | None, node_id: int) -> str:
         return _verdict(margin.device)
     if not any(member.node_id == node_id for member in status.members):
         return "nothing changes, because that node is already missing"
-    return _verdict(node_id not in margin.alone) + _remaining_votes(status, node_id)
+    survives = node_id not in margin.alone
+    if survives and margin.unconditional == 0:
+        return "the cluster keeps quorum if the device then votes for the rest"
+    if not survives and margin.standby:
+        return "the cluster LOSES quorum unless the device switches its vote"
+    return _verdict(survives) + _remaining_votes(status, node_id)
 
 
 def _verdict(survives: bool) -> str:

@@ -12,6 +12,7 @@ from typing import Final
 from ..errors import CsError, InvalidParam, NotSupported
 from ..types import CONFIGURED_FLAGS as CONFIGURED_FLAGS  # formerly defined here
 from ..types import FEATURES, ClusterStatus, ConfiguredNode, InfoFlags, Link, NodeInfo, QuorumType, QuorumView
+from .margin import is_corosync_qdevice
 
 
 def why_not_quorate(status: ClusterStatus) -> str:
@@ -300,10 +301,17 @@ def configuration_warnings(status: ClusterStatus) -> dict[str, str]:
 
     infos = {member.node_id: member.info for member in status.members if member.info is not None}
     without_device = [node for node, info in infos.items() if InfoFlags.QDEVICE_REGISTERED not in info.flags]
+    without_vote = [node for node, info in infos.items() if InfoFlags.QDEVICE_CAST_VOTE not in info.flags]
     if 0 < len(without_device) < len(infos):
         nodes = names_label(without_device, status.names)
         warnings["device_not_everywhere"] = (
             f"the quorum device is running on other members, but not on {nodes}"
+        )
+    elif 0 < len(without_vote) < len(infos) and status.info is not None and is_corosync_qdevice(status.info):
+        nodes = names_label(without_vote, status.names)
+        warnings["device_not_everywhere"] = (
+            f"corosync-qdevice votes for other members, but not for {nodes}: run 'corosync-qdevice-tool -s' "
+            "there to check that it is running and connected to qnetd"
         )
 
     listed = {node.node_id for node in status.configured}

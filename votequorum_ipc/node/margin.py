@@ -8,6 +8,9 @@ disappears once all of those members have failed, so we try that case as well.
 Failures are assumed to be simultaneous, and a device is assumed to keep voting for the same members. With
 last_man_standing, the partition can survive further failures once last_man_standing_window has elapsed.
 
+We only know how corosync-qdevice behaves: it votes for every member that is connected to qnetd, and keeps
+doing so if other members fail. For any other device, we also count the failures that need no vote from it.
+
 We duplicate the rules from `cluster.votes`, so that programs that only watch quorum don't have to import the
 cluster model. Tests check that the two agree. Source: `are_we_quorate` in exec/votequorum.c of corosync
 3.1.7.
@@ -20,6 +23,14 @@ from collections.abc import Collection, Mapping
 from ..types import InfoFlags, Margin, NodeInfo, TieBreaker
 
 _MASTER = InfoFlags.QDEVICE_MASTER_WINS | InfoFlags.QDEVICE_CAST_VOTE
+
+_COROSYNC_QDEVICE = "Qdevice"
+"""The name that corosync-qdevice registers. Other devices must not use it. The alert rules match it too."""
+
+
+def is_corosync_qdevice(info: NodeInfo) -> bool:
+    """Return whether the cluster's quorum device is corosync-qdevice."""
+    return info.qdevice_name == _COROSYNC_QDEVICE
 
 
 def margin(
@@ -45,6 +56,7 @@ def margin(
         device=partition.survives_without_device(),
         strict=partition.every_set_is_fatal(len(fatal)),
         standby=partition.standby,
+        unconditional=partition.unconditional_failures(),
     )
 
 
@@ -60,8 +72,9 @@ class _Partition:
         self._voted_for = _with_flags(infos, InfoFlags.QDEVICE_CAST_VOTE)
         self._masters = _with_flags(infos, _MASTER)
         alive = _with_flags(infos, InfoFlags.QDEVICE_ALIVE)
-        self.standby = bool(self._voted_for) and not alive <= self._voted_for
-        """True if the device votes for some members, while on others it is alive but withholds its vote."""
+        votes_for_some = bool(self._voted_for) and not alive <= self._voted_for
+        self.standby = votes_for_some and not is_corosync_qdevice(local)
+        """True if the device votes for some members, and may be withholding its other votes on purpose."""
         self._breaker = None
         if InfoFlags.AUTO_TIE_BREAKER in local.flags:
             self._breaker = _tie_breaker_node(infos, tie_breaker)
@@ -115,6 +128,17 @@ class _Partition:
         if not self._voted_for:
             return None
         return self._has_quorum((), device_votes=False)
+
+    def unconditional_failures(self) -> int | None:
+        """Return the value of `Margin.unconditional`."""
+        if not self._voted_for:
+            return None
+        if is_corosync_qdevice(self._local) and self._voted_for == set(self._votes):
+            return None
+        for size in range(len(self._votes) - 1, 0, -1):
+            if self._has_quorum(self._worst_first[:size], device_votes=False):
+                return size
+        return 0
 
     def _has_quorum(self, lost: Collection[int], *, device_votes: bool) -> bool:
         remaining_nodes = len(self._votes) - len(lost)

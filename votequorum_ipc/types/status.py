@@ -5,9 +5,10 @@ from __future__ import annotations
 import enum
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
+from .._util.pickling import restore_with_defaults
 from .enumerations import InfoFlags, QuorumType
 from .nodes import NodeInfo, RingId
 
@@ -116,7 +117,11 @@ class Margin:
         strict: Whether quorum is always lost if more than `nodes` nodes fail, regardless of which nodes they
             are.
         standby: Whether the quorum device votes for only some of the members. If those members fail, the
-            device might switch its vote to the others, but the margin doesn't assume that it will.
+            device might switch its vote to the others, but the margin doesn't assume that it will. This is
+            False for corosync-qdevice, which votes for all members of a partition unless it has a fault.
+        unconditional: The number of node failures that the partition survives even if the device then stops
+            voting, as a `Lease` does for a while after its holder fails. None if no device is voting, or if
+            corosync-qdevice votes for all members, and so will vote for the remaining ones.
     """
 
     quorate: bool
@@ -126,6 +131,7 @@ class Margin:
     device: bool | None = None
     strict: bool = False
     standby: bool = False
+    unconditional: int | None = field(default=None, compare=False)
 
     def __str__(self) -> str:
         return self.text({})
@@ -151,10 +157,16 @@ class Margin:
         else:
             survived = f"{self.nodes} nodes"
             one_more = str(self.nodes + 1)
+        if self.unconditional is not None and self.unconditional < self.nodes:
+            survived += " if the quorum device then votes for the rest"
         if self.strict:
             return f"survives the loss of any {survived}, but not {one_more}"
         fatal = _join_names(self.fatal, names, "and")
         return f"survives the loss of any {survived}, but not {fatal} at the same time"
+
+
+# Before Python 3.11.4, `dataclass(slots=True)` replaces a `__setstate__` that the class defines.
+Margin.__setstate__ = restore_with_defaults  # type: ignore[attr-defined]
 
 
 def _join_names(node_ids: tuple[int, ...], names: Mapping[int, str], conjunction: str) -> str:

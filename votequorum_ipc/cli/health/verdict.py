@@ -10,6 +10,7 @@ from typing import Any, Final
 from ...errors import Access, CsError, InvalidParam, Security, TryAgain
 from ...node.explain import connectivity_remarks, is_failure, unread, why_not_quorate
 from ...node.json_values import error_json
+from ...node.margin import is_corosync_qdevice
 from ...node.overview import Overview
 from ...types import ClusterStatus
 from .figures import UNITS, Figure, figures_of
@@ -39,6 +40,10 @@ progress.
 
 _COVERED_BY_QUORUM_LOSS: Final = frozenset({"margin", "missing", "device_votes"})
 """If quorum is lost, we don't report these metrics separately, because the headline already covers them."""
+
+_LEASE_HINT: Final = (
+    "if the device uses a lease, losing its holder interrupts quorum (see 'votequorum-ipc qdevice status')"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,9 +159,14 @@ def _summary(status: ClusterStatus) -> str:
     if margin is None or len(status.nodes) <= 1:
         return summary
     # If the margin is zero, we report it separately as a problem, so don't repeat it in the summary.
-    if not margin.nodes or (margin.device is False and not margin.standby):
+    is_zero = not margin.nodes or margin.device is False
+    if is_zero and not margin.standby:
         return summary
-    return f"{summary}, {margin.text(status.names)}"
+    summary += f", {margin.text(status.names)}"
+    may_be_lease = status.info is not None and not is_corosync_qdevice(status.info)
+    if may_be_lease and margin.unconditional == 0 and not margin.standby:
+        summary += f"; {_LEASE_HINT}"
+    return summary
 
 
 def _figure_state(value: float | None, warning: str, critical: str) -> HealthState:
