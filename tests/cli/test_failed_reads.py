@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import json
+import re
 from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
@@ -285,3 +286,23 @@ async def test_timeout_option_is_suggested_if_it_exists(command: str) -> None:
             result = await trio.to_thread.run_sync(CliRunner().invoke, app, arguments)
     assert "did not respond within 0.1 s" in result.output
     assert ("increase --timeout" in result.output) == ("--timeout" in command)
+
+
+@pytest.mark.parametrize("command", ["status", "health", "links"])
+async def test_message_names_whole_timeout(command: str) -> None:
+    async with simulated_cluster(nodes=1) as cluster:
+        cluster.pause(1)
+        result = await run(cluster, command, "--timeout", "0.2")
+    assert re.findall(r"within (\S+) s", result.stdout + result.stderr) == ["0.2"]
+
+
+async def test_unread_config_version_is_unknown() -> None:
+    fault = Fault("cmap", b"runtime.members.", "cannot read the members' config_version", "cmap")
+    async with cluster_in("healthy") as cluster, Observer(cluster.address(1), seconds=DEADLINE) as observer:
+        with failing(cluster, fault):
+            result = await run(cluster, "health")
+            metrics = await scrape(observer)
+    assert result.returncode == 3
+    assert fault.unread in result.stdout
+    assert value(metrics, "configuration_warning", warning="config_version_differs") is None
+    assert value(metrics, "service_up", service=fault.source) == 0

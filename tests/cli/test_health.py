@@ -13,7 +13,7 @@ from click.testing import CliRunner
 
 from harness.config import Config, Device, Node
 from harness.cref import CS_OK, CVotequorum
-from harness.waiting import eventually
+from harness.waiting import DEADLINE, eventually
 from tests.conftest import StartDaemon
 from votequorum_ipc.cli.app import app
 from votequorum_ipc.cli.health import FIGURES, HealthState, judged
@@ -155,6 +155,38 @@ async def test_warns_if_quorum_depends_on_qdevice_vote(nodes: int, device_votes:
     assert result.returncode == 1
     assert result.stdout.count(problem) == 1
     assert " margin=0;1:;;0 " in result.stdout
+
+
+@pytest.mark.parametrize(
+    ("name", "second_vote", "exit_status", "text"),
+    [
+        ("Qdevice", True, 0, "survives the loss of any one node, but not "),
+        ("Qdevice", False, 1, "corosync-qdevice votes for other members, but not for node2"),
+        ("lease", True, 0, "any one node if the quorum device then votes for the rest"),
+        ("lease", False, 0, "does not survive the loss of node1, unless the quorum device switches"),
+    ],
+    ids=["qnetd", "qnetd unreachable", "lease", "standby"],
+)
+async def test_two_nodes_with_device(name: str, second_vote: bool, exit_status: int, text: str) -> None:
+    async with simulated_cluster(nodes=2, device=DeviceConfig()) as cluster:
+        cluster.qdevice(1, name=name)
+        cluster.qdevice(2, second_vote, name=name)
+        result = await health(cluster)
+    assert result.returncode == exit_status
+    assert text in result.stdout
+
+
+async def test_outdated_config_version_is_warning() -> None:
+    async with (
+        simulated_cluster(nodes=3) as cluster,
+        Observer(cluster.address(1), seconds=DEADLINE) as observer,
+    ):
+        overview = await observer.read()
+    assert overview.config_versions == {1: 0, 2: 0, 3: 0}
+    judgement = judged(replace(overview, config_versions={1: 5, 2: 0, 3: 4}), FIGURES, {})
+    assert judgement.state is HealthState.WARNING
+    assert judgement.sentences[1].startswith("config_version is 0 on node2, 4 on node3, but 5 elsewhere")
+    assert judgement.sentences[1].endswith("next start on node3")
 
 
 def test_warns_if_quorum_depends_on_device(start_daemon: StartDaemon) -> None:

@@ -61,6 +61,7 @@ def test_all_alerts_have_unit_tests() -> None:
     assert [name for name in alerts() if f"alertname: {name}" not in tested] == []
 
 
+@pytest.mark.extended
 @needs_prometheus
 @pytest.mark.parametrize(
     ("votes", "device_votes", "is_split", "is_zero"),

@@ -10,7 +10,7 @@ import click
 from ..errors import NotSupported, error_from_code
 from ..node.explain import connectivity_remarks, is_failure, unread, why_undecided
 from ..node.json_values import link_json
-from ..node.overview import Observer
+from ..node.overview import observe_once
 from ..types import ClusterStatus, Link
 from .common import options, print_json_result, printable, run_without_loop, timeout_option
 from .common.tables import link_table, rendered
@@ -55,8 +55,7 @@ async def _read_links(address: str | None, timeout: float) -> tuple[ClusterStatu
     Raises:
         CsError: If the state of the links is unknown.
     """
-    async with Observer(address, seconds=timeout) as observer:
-        overview = await observer.read()
+    overview = await observe_once(address, timeout)
     status = overview.reported
     links = overview.links
     if status is None or links is None:

@@ -63,7 +63,7 @@ METRICS: Final = (
     ),
     Metric(
         "corosync_service_up",
-        "Whether a corosync service responded: quorum, cmap (the node list), cfg (the links) or stats",
+        "Whether a corosync service responded: quorum, cmap (the configuration), cfg (the links) or stats",
         _SERVICE,
     ),
     Metric("corosync_scrape_errors_total", "Failed queries per service", _SERVICE),
@@ -164,7 +164,7 @@ def samples(overview: Overview, errors: Mapping[str, int]) -> Iterator[Sample]:
         yield from _quorum_samples(overview.status)
     if overview.reported is not None:
         yield from _status_samples(overview.reported)
-        for warning, message in configuration_warnings(overview.reported).items():
+        for warning, message in configuration_warnings(overview.reported, overview.config_versions).items():
             # Without the node list, the absence of a warning means nothing.
             if message or "cmap" not in overview.errors:
                 yield "corosync_configuration_warning", (warning,), bool(message)

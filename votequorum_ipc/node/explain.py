@@ -169,7 +169,12 @@ def device_state(flags: InfoFlags) -> str:
 
 # --- Missing data ---
 
-_SOURCE_CONTENTS: Final = {"cmap": "the node list", "cfg": "the links", "stats": "the statistics"}
+_SOURCE_CONTENTS: Final = {
+    "cmap": "the node list",
+    "cfg": "the links",
+    "stats": "the statistics",
+    "versions": "the members' config_version",
+}
 
 
 def is_failure(error: CsError | None) -> bool:
@@ -282,12 +287,18 @@ def _one_of(node_ids: Collection[int], names: Mapping[int, str]) -> str:
 # --- Configuration problems ---
 
 
-def configuration_warnings(status: ClusterStatus) -> dict[str, str]:
+def configuration_warnings(
+    status: ClusterStatus, versions: Mapping[int, int] | None = None
+) -> dict[str, str]:
     """Check a running cluster for likely configuration problems.
 
-    A node only knows its own options, so we can't detect differences between nodes here. To find those, you
-    have to query every node, as Prometheus does. A warning can be temporary, for example during a rolling
-    configuration change.
+    A node only knows its own options, so most differences between nodes can't be detected here. To find
+    those, you have to query every node, as Prometheus does. A warning can be temporary, for example during a
+    rolling configuration change.
+
+    Args:
+        status: This node's status.
+        versions: The `config_version` of each member. If None, that check is omitted from the result.
 
     Returns:
         A dict that maps the name of each check to a message. The message is empty if the check passed.
@@ -324,4 +335,20 @@ def configuration_warnings(status: ClusterStatus) -> dict[str, str]:
         warnings["two_node_with_more"] = f"two_node is set, but the node list has {len(listed)} nodes"
     if status.next_node_id:
         warnings["node_id_changed"] = _node_id_changed(status)
+    if versions is not None:
+        warnings["config_version_differs"] = _outdated_versions(versions, status.names)
     return warnings
+
+
+def _outdated_versions(versions: Mapping[int, int], names: Mapping[int, str]) -> str:
+    newest = max(versions.values(), default=0)
+    outdated = {node_id: version for node_id, version in sorted(versions.items()) if version < newest}
+    if not outdated:
+        return ""
+    details = ", ".join(f"{version} on {name_of(node_id, names)}" for node_id, version in outdated.items())
+    message = f"config_version is {details}, but {newest} elsewhere: update corosync.conf and reload it"
+    # corosync skips its check if its own version is 0 or unset, or if its very first ring has other members.
+    refused = [node_id for node_id, version in outdated.items() if version]
+    if refused:
+        message += f", or corosync may exit at its next start on {names_label(refused, names)}"
+    return message

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import os
 from collections.abc import Awaitable, Collection, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, aclosing
 from dataclasses import dataclass, field
 from typing import Final, TypeVar
 
 from .._runtime.backend import current_time, move_on_after
+from .._util.pickling import restore_with_defaults
 from ..errors import BeingDecided, CsError, NotSupported, Timeout, TryAgain
 from ..ipc import sibling
 from ..types import ClusterStatus, ConfiguredNode, Link, QuorumView
@@ -35,13 +36,20 @@ DECISION_SECONDS: Final = 2.0
 milliseconds, but we only trust it once corosync's statistics show that the token is circulating again. That
 can take another 1.5 seconds."""
 
-# The fractions of an observer's timeout that go to the quorum query, and to reading links and statistics.
+# The fractions of an observer's timeout that go to the quorum query, to that query's wait for a pending
+# decision, and to the other reads.
 _QUORUM_SHARE: Final = 0.5
+_DECISION_SHARE: Final = 0.25
 _LINK_SHARE: Final = 0.45
 
 _MAX_ATTEMPTS: Final = 5
 """Maximum number of attempts in `read_once`, which has to start over if the status changes while it is
 reading the links."""
+
+
+def _service_of(source: str) -> str:
+    """Return the member of `SOURCES` that a key of `Overview.errors` belongs to."""
+    return "cmap" if source == "versions" else source
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +63,8 @@ class Overview:
     statistics: Statistics | None = None
     """The daemon's statistics; None if they could not be read."""
     errors: Mapping[str, CsError] = field(default_factory=dict)
-    """Maps each data source that failed (see `SOURCES`) to its error."""
+    """Maps each data source that failed (see `SOURCES`) to its error. If cmap provided the node list but not
+    `config_versions`, the key is "versions"."""
     seconds: Mapping[str, float] = field(default_factory=dict)
     """Maps each data source to the time that its query took, in seconds."""
     view: QuorumView | None = None
@@ -63,6 +72,8 @@ class Overview:
     device_seconds: float = 0.0
     """How much longer corosync may wait for the quorum device before it decides quorum, in seconds. This is 0
     if corosync isn't waiting for the device."""
+    config_versions: Mapping[int, int] | None = None
+    """The `totem.config_version` of each member, which is 0 if unset. None if the versions were not read."""
 
     @property
     def unanswered(self) -> list[str]:
@@ -74,7 +85,7 @@ class Overview:
         if self.reported is None:
             return list(self.errors)
         return [
-            source
+            _service_of(source)
             for source, error in self.errors.items()
             if is_failure(error) and not isinstance(error, BeingDecided)
         ]
@@ -85,6 +96,10 @@ class Overview:
         if "quorum" in self.errors:
             return None
         return self.reported
+
+
+# Before Python 3.11.4, `dataclass(slots=True)` replaces a `__setstate__` that the class defines.
+Overview.__setstate__ = restore_with_defaults  # type: ignore[attr-defined]
 
 
 class Observer(AbstractAsyncContextManager["Observer"]):
@@ -110,10 +125,7 @@ class Observer(AbstractAsyncContextManager["Observer"]):
         watcher: QuorumWatcher | None = None,
     ) -> None:
         if watcher is None:
-            sibling(address, "cfg")  # validates the address
-            timeout = seconds * _QUORUM_SHARE
-            decision = min(DECISION_SECONDS, timeout / 2)
-            watcher = QuorumWatcher(address, server_uids, timeout, require_provider=True, decision=decision)
+            watcher = _create_watcher(address, server_uids, seconds, _QUORUM_SHARE)
         self.watcher = watcher
         self._timeout = seconds
         self._configured: tuple[ConfiguredNode, ...] = ()
@@ -130,31 +142,54 @@ class Observer(AbstractAsyncContextManager["Observer"]):
         """Query every service. Failures are recorded in `Overview.errors` instead of being raised.
 
         Args:
-            view: If you already have a `QuorumView`, pass it here to skip the quorum query.
+            view: If you already have a `QuorumView`, pass it here to read only the links and the statistics.
         """
+        with_versions = view is None
         started_at = current_time()
         if view is None:
             view = await self.watcher.current()
-        quorum_seconds = current_time() - started_at
-
-        reading = _Reading(self.watcher.services, _LINK_SHARE * self._timeout)
-        reading.durations["quorum"] = quorum_seconds
-        if view.error is not None:
-            reading.errors["quorum"] = view.error
-            if view.reported is None:
-                reading.errors["cmap"] = view.error  # The node list is part of the quorum query.
         if view.configured:
             self._configured = view.configured
-        links, statistics = await reading.links_and_statistics(self._configured)
-        return Overview(view.reported, links, statistics, reading.errors, reading.durations, view)
+
+        reading = _Reading(self.watcher.services, _LINK_SHARE * self._timeout)
+        reading.durations["quorum"] = current_time() - started_at
+        return await reading.overview(view, self._configured, with_versions=with_versions)
+
+
+def _create_watcher(
+    address: str | os.PathLike[str] | None, server_uids: Collection[int] | None, seconds: float, share: float
+) -> QuorumWatcher:
+    """Create a watcher whose queries may take the fraction `share` of an overall timeout of `seconds`."""
+    sibling(address, "cfg")  # validates the address
+    decision = min(DECISION_SECONDS, _DECISION_SHARE * seconds)
+    return QuorumWatcher(address, server_uids, share * seconds, require_provider=True, decision=decision)
+
+
+async def observe_once(address: str | None, seconds: float, *, with_versions: bool = False) -> Overview:
+    """Like `Observer.read`, for a command that has nothing to report without the status.
+
+    The quorum query may therefore use the whole timeout. The other reads get the time that is left.
+
+    Raises:
+        InvalidParam: See `Observer`.
+    """
+    deadline = current_time() + seconds
+    async with aclosing(_create_watcher(address, None, seconds, share=1)) as watcher:
+        view = await watcher.current()
+        if view.reported is None and view.error is not None:
+            return Overview(None, errors={"quorum": view.error}, view=view)
+        remaining = max(deadline - current_time(), 0)
+        reading = _Reading(watcher.services, remaining)
+        return await reading.overview(view, view.configured, with_versions=with_versions)
 
 
 class _Reading:
-    """Reads the links and the statistics after a quorum query, and collects all errors and durations.
+    """Makes the reads that follow a quorum query, and collects all errors and durations.
 
     Args:
         services: The node's connections.
-        timeout: The time for both reads together, in seconds. Each gets half.
+        timeout: The time for all reads together, in seconds. The links and the statistics may take half
+            each, and the versions get the rest.
     """
 
     def __init__(self, services: Services, timeout: float) -> None:
@@ -162,8 +197,25 @@ class _Reading:
         self.durations: dict[str, float] = {}
         self._services = services
         self._source_timeout = timeout / 2
+        self._deadline = current_time() + timeout
         if services.node_list_error is not None:
             self.errors["cmap"] = services.node_list_error
+
+    async def overview(
+        self, view: QuorumView, nodes: Sequence[ConfiguredNode], *, with_versions: bool
+    ) -> Overview:
+        """Combine a view with the links to `nodes`, the statistics, and optionally the members' versions."""
+        if view.error is not None:
+            self.errors["quorum"] = view.error
+            if view.reported is None:
+                self.errors["cmap"] = view.error  # The node list is part of the quorum query.
+        links, statistics = await self.links_and_statistics(nodes)
+        versions = None
+        if with_versions and view.status is not None and "cmap" not in self.errors:
+            versions = await self._config_versions(view.status)
+        return Overview(
+            view.reported, links, statistics, self.errors, self.durations, view, config_versions=versions
+        )
 
     async def links_and_statistics(
         self, nodes: Sequence[ConfiguredNode]
@@ -171,11 +223,11 @@ class _Reading:
         """Return the links to `nodes` and the daemon's statistics. Either is None if it can't be read."""
         links = None
         if nodes or "cmap" in self.errors:
-            links = await self._attempt("cfg", read_links(self._services, nodes))
+            links = await self._attempt("cfg", read_links(self._services, nodes), self._source_timeout)
         else:
             self.errors["cfg"] = NotSupported("link status requires a node list in corosync.conf")
         query = self._services.statistics.call(lambda cmap: read_statistics(cmap, links or ()))
-        result = await self._attempt("stats", query)
+        result = await self._attempt("stats", query, self._source_timeout)
         if result is None:
             return links, None
         statistics, links_with_statistics = result
@@ -183,12 +235,21 @@ class _Reading:
             return None, statistics
         return links_with_statistics, statistics
 
-    async def _attempt(self, source: str, query: Awaitable[T]) -> T | None:
+    async def _config_versions(self, status: ClusterStatus) -> dict[int, int] | None:
+        """Return the `config_version` of each member, or None if the versions can't be read."""
+        keys = {f"runtime.members.{each.node_id}.config_version": each.node_id for each in status.members}
+        query = self._services.configuration.call(lambda cmap: cmap.get_all(list(keys)))
+        values = await self._attempt("versions", query, max(self._deadline - current_time(), 0))
+        if values is None:
+            return None
+        return {keys[key]: version for key, version in values.items() if isinstance(version, int)}
+
+    async def _attempt(self, source: str, query: Awaitable[T], timeout: float) -> T | None:
         started_at = current_time()
         try:
-            with move_on_after(self._source_timeout):
+            with move_on_after(timeout):
                 return await query
-            self.errors[source] = Timeout(f"{source} did not respond within {self._source_timeout:.3g} s")
+            self.errors[source] = Timeout(f"{_service_of(source)} did not respond within {timeout:.3g} s")
         except CsError as error:
             self.errors[source] = error
         finally:

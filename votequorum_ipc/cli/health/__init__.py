@@ -12,7 +12,7 @@ from typing import Any, NoReturn
 import click
 
 from ...errors import CsError
-from ...node.overview import Observer, Overview
+from ...node.overview import Overview, observe_once
 from ..common import options, print_json_result, printable, run_without_loop, timeout_option
 from .figures import FIGURES as FIGURES
 from .ranges import allows
@@ -130,7 +130,6 @@ def command(
 
 async def _read_overview(address: str | None, timeout: float) -> Overview:
     try:
-        async with Observer(address, seconds=timeout) as observer:
-            return await observer.read()
+        return await observe_once(address, timeout, with_versions=True)
     except CsError as error:
         return Overview(None, errors={"quorum": error})

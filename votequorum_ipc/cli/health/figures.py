@@ -59,7 +59,7 @@ def figures_of(overview: Overview, status: ClusterStatus, off: Collection[str] =
     yield from _link_figures(overview, status, off_ids)
     yield _token_losses(overview)
     if list_was_read:
-        yield _configuration(status, off)
+        yield _configuration(overview, status, off)
     else:
         yield Figure("configuration", None, "")
 
@@ -149,9 +149,12 @@ def _token_losses(overview: Overview) -> Figure:
     return Figure("token_losses", losses, f"the token was lost {pluralize(losses or 0, 'time')}")
 
 
-def _configuration(status: ClusterStatus, off: set[str]) -> Figure:
-    warnings = [warning for warning in configuration_warnings(status).values() if warning]
+def _configuration(overview: Overview, status: ClusterStatus, off: set[str]) -> Figure:
+    checks = configuration_warnings(status, overview.config_versions)
+    warnings = [warning for warning in checks.values() if warning]
     known = set(status.names.values()) | set(map(str, status.names))
     for name in sorted(off - known):
         warnings.append(f"--off: unknown node {name!r}")
+    if not warnings and is_failure(overview.errors.get("versions")):
+        return Figure("configuration", None, "")
     return Figure("configuration", len(warnings), "; ".join(warnings))
