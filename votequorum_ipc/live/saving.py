@@ -70,7 +70,7 @@ def _create_files(contents: Mapping[Path, str]) -> None:
 
 
 def timeline_json(timeline: Timeline, now: float) -> dict[str, Any]:
-    """Return the timeline in the format that docs/monitoring.md describes."""
+    """Return the timeline in the format that docs/reference/json.md describes."""
     periods = [{"since": utc_text(period.since), "state": period.state.name} for period in timeline.periods]
     changes = []
     for line in timeline.lines:

@@ -84,7 +84,7 @@ def _exit_unknown(reason: str) -> NoReturn:
     metavar="METRIC=RANGE",
     type=_parse_threshold,
     multiple=True,
-    help="Report CRITICAL if METRIC is outside RANGE.",
+    help="Report CRITICAL if METRIC is outside RANGE, which must not be empty.",
 )
 @click.option(
     "--critical-if-down",
