@@ -29,6 +29,9 @@ pytestmark = [needs_prometheus, pytest.mark.extended]
 
 QNETD = address(100)
 
+TOTEM = {**SLOW_TOTEM, "hold": 100}
+"""By default, an idle ring would hold this token for two seconds, which delays every step."""
+
 OWN_DEVICE = """
 import sys, trio
 from votequorum_ipc.qdevice import Lease, run_qdevice
@@ -53,7 +56,7 @@ def configuration(kind: str, size: int) -> Config:
         device = Device(votes=None, options=options)
     else:
         device = Device(votes=None, model="votequorum-ipc")
-    return Config(nodes, quorum=quorum, device=device, totem=SLOW_TOTEM)
+    return Config(nodes, quorum=quorum, device=device, totem=TOTEM)
 
 
 class Devices:
@@ -196,7 +199,7 @@ def test_prediction_holds(
 )
 def test_outdated_config_version(version: int, start_cluster: StartCluster, tmp_path: Path) -> None:
     """Node 1 loads version 8, and node 2 stays at `version`."""
-    totem = {**SLOW_TOTEM, "config_version": version}
+    totem = {**TOTEM, "config_version": version}
     cluster = start_cluster(Config((Node(1), Node(2)), quorum={"two_node": 1}, totem=totem))
     first, second = cluster
     newer = replace(first.config, totem={**totem, "config_version": 8})

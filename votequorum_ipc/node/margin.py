@@ -20,12 +20,17 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from ..types import InfoFlags, Margin, NodeInfo, TieBreaker
+from ..types import InfoFlags, Margin, NodeInfo, TieBreaker, Value
 
 _MASTER = InfoFlags.QDEVICE_MASTER_WINS | InfoFlags.QDEVICE_CAST_VOTE
 
 _COROSYNC_QDEVICE = "Qdevice"
 """The name that corosync-qdevice registers. Other devices must not use it. The alert rules match it too."""
+
+_ALGORITHM = "quorum.device.net.algorithm"
+_WAIT_FOR_ALL = "quorum.wait_for_all"
+MARGIN_KEYS = (_ALGORITHM, _WAIT_FOR_ALL)
+"""The cmap keys that `margin` reads."""
 
 
 def is_corosync_qdevice(info: NodeInfo) -> bool:
@@ -34,7 +39,11 @@ def is_corosync_qdevice(info: NodeInfo) -> bool:
 
 
 def margin(
-    infos: Mapping[int, NodeInfo], local: int, tie_breaker: TieBreaker | tuple[int, ...] = TieBreaker.NONE
+    infos: Mapping[int, NodeInfo],
+    local: int,
+    tie_breaker: TieBreaker | tuple[int, ...] = TieBreaker.NONE,
+    *,
+    keys: Mapping[str, Value] | None = None,
 ) -> Margin:
     """Return the margin of the partition that contains node `local`.
 
@@ -43,6 +52,7 @@ def margin(
         local: The local node's id.
         tie_breaker: The tie-breaker mode, or node ids in order of preference. Ignored unless the
             AUTO_TIE_BREAKER flag is set.
+        keys: The cmap values for `MARGIN_KEYS`.
     """
     if not infos[local].quorate:
         return Margin(False)
@@ -56,7 +66,16 @@ def margin(
         device=partition.survives_without_device(),
         strict=partition.every_set_is_fatal(len(fatal)),
         standby=partition.standby,
-        unconditional=partition.unconditional_failures(),
+        unconditional=None if _is_vote_assured(infos, keys or {}) else partition.failures_without_device(),
+    )
+
+
+def _is_vote_assured(infos: Mapping[int, NodeInfo], keys: Mapping[str, Value]) -> bool:
+    """Return whether the device's votes show that every member is connected to qnetd."""
+    if keys.get(_ALGORITHM) == "lms" and keys.get(_WAIT_FOR_ALL):
+        return False  # A disconnected device then keeps its vote until the membership changes.
+    return all(
+        is_corosync_qdevice(info) and InfoFlags.QDEVICE_CAST_VOTE in info.flags for info in infos.values()
     )
 
 
@@ -129,11 +148,9 @@ class _Partition:
             return None
         return self._has_quorum((), device_votes=False)
 
-    def unconditional_failures(self) -> int | None:
-        """Return the value of `Margin.unconditional`."""
+    def failures_without_device(self) -> int | None:
+        """Return how many nodes may fail if the device stops voting, or None if it isn't voting now."""
         if not self._voted_for:
-            return None
-        if is_corosync_qdevice(self._local) and self._voted_for == set(self._votes):
             return None
         for size in range(len(self._votes) - 1, 0, -1):
             if self._has_quorum(self._worst_first[:size], device_votes=False):

@@ -121,7 +121,7 @@ class Margin:
             False for corosync-qdevice, which votes for all members of a partition unless it has a fault.
         unconditional: The number of node failures that the partition survives even if the device then stops
             voting, as a `Lease` does for a while after its holder fails. None if no device is voting, or if
-            corosync-qdevice votes for all members, and so will vote for the remaining ones.
+            the votes of corosync-qdevice show that all members are connected to qnetd.
     """
 
     quorate: bool
