@@ -17,7 +17,9 @@ from harness.host import ROOT
 from harness.waiting import DEADLINE
 from tests.cli.command import COMMAND, ENVIRONMENT, run_cli
 from tests.running.support import IGNORES_SIGTERM, Run, shorten_timeouts
-from votequorum_ipc.testing import SimulatedClusterProxy, simulated_cluster_in_thread
+from votequorum_ipc.blocking import Cmap
+from votequorum_ipc.testing import DeviceConfig, SimulatedClusterProxy, simulated_cluster_in_thread
+from votequorum_ipc.types import ValueType
 
 
 def supervisor(run: Run) -> int:
@@ -206,3 +208,11 @@ def test_systemd_unit_is_valid(tmp_path: Path, path: str) -> None:
         ["systemd-analyze", "verify", unit], capture_output=True, text=True, check=False
     )
     assert verified.stderr == ""
+
+
+def test_lock_warns_about_lms() -> None:
+    with simulated_cluster_in_thread(nodes=2, device=DeviceConfig(model="net")) as cluster:
+        with Cmap.initialize(address=cluster.address(1)) as cmap:
+            cmap.set("quorum.device.net.algorithm", "lms", ValueType.STRING)
+        with Run(cluster.address(1), "--lock", "web", "--", "true") as run:
+            assert run.wait_for_log("ffsplit").startswith("votequorum-ipc: warning: with lms,")

@@ -47,7 +47,7 @@ class Client(Protocol):
 
     def ring(self, ring: RingId) -> None: ...
 
-    def decision(self, ring: RingId, info: NodeInfo) -> None: ...
+    def decision(self, ring: Ring, info: NodeInfo) -> None: ...
 
     def deliver(self, node: int, message: Any) -> None: ...
 
@@ -356,7 +356,7 @@ class Corosync:
             if message.node == daemon.node and message.life == daemon.life and daemon.ring is not None:
                 daemon.clients.append(message.client)
                 message.client.ring(daemon.ring.id)
-                message.client.decision(daemon.ring.id, daemon.info)
+                message.client.decision(daemon.ring, daemon.info)
         else:
             for client in daemon.clients:
                 client.deliver(sender, message)
@@ -493,7 +493,7 @@ class Corosync:
         # Within a ring, the quorum service only reports that quorum was gained or lost.
         if is_new_ring or daemon.info.quorate != was_quorate:
             for client in daemon.clients:
-                client.decision(ring.id, daemon.info)
+                client.decision(ring, daemon.info)
 
     # --- the device ---
 

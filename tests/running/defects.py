@@ -127,6 +127,13 @@ def frozen_corosync_trusted_on_join() -> contextlib.AbstractContextManager[Any]:
     return mock.patch.object(Contender, "_handle_stopped", patched)
 
 
+def former_majority_trusted() -> contextlib.AbstractContextManager[Any]:
+    def patched(self: Contender, now: float) -> bool:
+        return now < self._distrust_until and self.majority_ring is None
+
+    return mock.patch.object(Contender, "_distrusts_quorum", patched)
+
+
 def quorate_minority_trusted() -> contextlib.AbstractContextManager[Any]:
     return mock.patch.object(settings, "_outvotes_the_rest", return_value=True)
 
@@ -188,6 +195,7 @@ DEFECTS: Final[dict[str, tuple[Defect, Callable[[ScenarioContext], None]]]] = {
         frozen_corosync_trusted_on_join,
         histories.started_while_frozen,
     ),
+    "a majority survives a ring change": (former_majority_trusted, histories.both_frozen),
     "a quorate minority is trusted": (quorate_minority_trusted, histories.cold_start),
     "the command has no supervisor": (no_supervisor, histories.frozen_run),
 }

@@ -17,10 +17,10 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from votequorum_ipc.running.rules import HEARTBEAT, Contender, Message, MessageKind, Terms, _PeerTerms
-from votequorum_ipc.running.settings import unsafe_reason
+from votequorum_ipc.running.settings import is_majority, unsafe_reason
 from votequorum_ipc.types import NodeInfo, RingId
 
-from .corosync import DEVICE_KEEPS, Corosync
+from .corosync import DEVICE_KEEPS, Corosync, Ring
 
 STOP_WITHIN: Final = 10.0
 TERMS: Final = {
@@ -50,6 +50,8 @@ class Member:
         self.contender = Contender(name, world.terms, world.now)
         self.contender._peer_terms[""] = _PeerTerms(world.longest, world.now)
         self.alive, self.frozen, self.in_group = True, False, False
+        self.is_old = node in world.old_nodes
+        """Whether this member follows the rules of version 0.1, which has no `majority_ring`."""
         self.asked = 0
         """The `Daemon.life` value of the corosync instance that we last sent a join request to."""
         self.work: Work | None = None
@@ -64,11 +66,14 @@ class Member:
     def ring(self, ring: RingId) -> None:
         self._tell(self._from_cpg, 0.001, self.contender.on_ring, ring)
 
-    def decision(self, ring: RingId, info: NodeInfo) -> None:
+    def decision(self, ring: Ring, info: NodeInfo) -> None:
         self._tell(self._from_quorum, self.world.random.random() * 0.01, self._on_decision, ring, info)
 
-    def _on_decision(self, ring: RingId, info: NodeInfo, now: float) -> None:
-        self.contender.on_quorum(ring, info.quorate, now)
+    def _on_decision(self, ring: Ring, info: NodeInfo, now: float) -> None:
+        self.contender.on_quorum(ring.id, info.quorate, now)
+        members = [node + 1 for node in ring.members]
+        if not self.is_old and is_majority(members, self.world.nodelist, self.world.device):
+            self.contender.majority_ring = ring.id
         if info.quorum:  # A node that has just started has not decided anything yet.
             self.contender.set_unsafe(unsafe_reason(info, self.world.nodelist))
 
@@ -198,6 +203,8 @@ class World(Corosync):
         """The longest quiet period so far. We tell new members about it, because a real newcomer couldn't
         know it, and docs/run.md lists that case as unsupported."""
         self.members: list[Member] = []
+        self.old_nodes: set[int] = set()
+        """The nodes that have not been upgraded from version 0.1."""
         self.works: list[Work] = []
         self.healed = False
         self.stops_immediately = False
@@ -490,6 +497,15 @@ def both_frozen(context: ScenarioContext) -> None:
     context.later(30, freeze)
 
 
+def frozen_in_a_majority(context: ScenarioContext) -> None:
+    """The holder's daemon freezes in a ring that doesn't need the device. It thaws alone, with the vote."""
+    world = context.world
+    world.freeze(context.node)
+    world.device_hears[context.node] = False
+    context.isolate(context.node)
+    context.later(context.random.choice((3, 12, 20, 60)), world.thaw, context.node)
+
+
 def started_while_frozen(context: ScenarioContext) -> None:
     """Like `both_frozen`, but a new `run` process also starts on the node whose daemon is frozen."""
     both_frozen(context)
@@ -534,10 +550,11 @@ SCENARIOS: Final = (
     frozen_soon_after_a_reload,
     alone_with_the_device,
     both_frozen,
+    frozen_in_a_majority,
     started_while_frozen,
     cold_start,
 )
-WITH_DEVICE: Final = (alone_with_the_device, both_frozen, started_while_frozen)
+WITH_DEVICE: Final = (alone_with_the_device, both_frozen, frozen_in_a_majority, started_while_frozen)
 """The situations that need two nodes and a quorum device."""
 SPLITTING_VOTES: Final = ((3, 1), (4, 2), (5, 1), (5, 2), (5, 3))
 """The numbers of nodes and device votes that let two partitions be quorate after a cold start."""
@@ -636,6 +653,8 @@ def _choose_world(
     elif scenario is cold_start or (scenario is None and chance.random() < 0.3):
         nodes, device = chance.choice((*SPLITTING_VOTES, (3, 2), (4, 3)))
     world = World(seed, nodes, device=device)
+    if seed % 4 == 1:
+        world.old_nodes = set(range(0, nodes, 2))
     if scenario is None and device:
         world.device_prefers_large = chance.random() < 0.5
     return world

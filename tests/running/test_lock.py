@@ -26,9 +26,9 @@ from votequorum_ipc.running.group import LockGroup, decode, encode
 from votequorum_ipc.running.lock import LockPermit
 from votequorum_ipc.running.permit import Permission
 from votequorum_ipc.running.rules import Message, MessageKind, Terms
-from votequorum_ipc.running.settings import unsafe_reason
+from votequorum_ipc.running.settings import Settings, unsafe_reason
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster
-from votequorum_ipc.types import InfoFlags, NodeInfo, NodeState, RingId
+from votequorum_ipc.types import InfoFlags, NodeInfo, NodeState, RingId, ValueType
 
 
 @pytest.fixture
@@ -183,13 +183,13 @@ async def test_lock_is_lost_if_config_becomes_unsafe(
 ) -> None:
     """The permit checks the configuration again when corosync reloads it."""
 
-    async def unsafe(*_: object) -> tuple[Terms, str]:
-        return Terms(lease=DEADLINE, stop_within=0.1), "unsafe"
+    async def unsafe(*_: object) -> Settings:
+        return Settings(Terms(lease=DEADLINE, stop_within=0.1), "unsafe")
 
     async with aclosing(LockPermit("reloaded", stop_within=0.1)) as permit, await Cfg.initialize() as cfg:
         while (await permit.next_permission()).deadline is None:
             pass
-        monkeypatch.setattr(lock, "read_terms", unsafe)
+        monkeypatch.setattr(lock, "read_settings", unsafe)
         await cfg.reload_config()
         while (permission := await permit.next_permission()).deadline is not None:
             pass
@@ -431,3 +431,118 @@ async def test_majority_keeps_lock_after_setexpected(virtual_time) -> None:
         cluster.kill(3)
         assert (await _until_reason(permit, "only 2 of 4 votes")).deadline is None
         assert cluster.model.node(1).quorate
+
+
+async def _permissions_during(permit: LockPermit, seconds: float) -> list[Permission]:
+    permissions = []
+    with trio.move_on_after(seconds):
+        while True:
+            permissions.append(await permit.next_permission())
+    return permissions
+
+
+@pytest.mark.parametrize(("nodes", "down", "stall"), [(2, (), 2.5), (2, (), 15), (4, (4,), 5)])
+async def test_stall_in_majority_keeps_lock(virtual_time, nodes, down, stall) -> None:
+    async with (
+        simulated_cluster(nodes=nodes, device=DeviceConfig(votes=1)) as cluster,
+        aclosing(LockPermit("stall", stop_within=1, address=cluster.address(1))) as permit,
+    ):
+        cluster.qdevice(1)
+        cluster.kill(*down)
+        await _until_reason(permit, "this node holds the lock")
+        await trio.sleep(stall)
+        permissions = await _permissions_during(permit, 25)
+        assert {permission.text for permission in permissions} == {"this node holds the lock"}
+
+
+@pytest.mark.parametrize(("nodes", "down"), [(2, (2,)), (4, (3, 4))])
+async def test_stall_without_majority_costs_lock(virtual_time, nodes, down) -> None:
+    async with (
+        simulated_cluster(nodes=nodes, device=DeviceConfig(votes=1)) as cluster,
+        aclosing(LockPermit("stall", stop_within=1, address=cluster.address(1))) as permit,
+    ):
+        cluster.qdevice(1)
+        await _until_reason(permit, "this node holds the lock")
+        cluster.kill(*down)
+        await _permissions_during(permit, 2)
+        await trio.sleep(8)
+        *_, warned, stopped = await _permissions_during(permit, 20)
+        assert warned.reason == "the lock cannot be renewed"
+        assert "stalled, so the quorum device's vote may be outdated" in warned.detail
+        assert stopped == Permission(None, f"the lease expired: {warned.detail}")
+
+
+async def test_restarted_wait_is_explained_once(virtual_time) -> None:
+    async with (
+        simulated_cluster(nodes=3) as cluster,
+        aclosing(LockPermit("flapping", stop_within=1, address=cluster.address(1))) as permit,
+    ):
+        await _until_reason(permit, "waiting up to")
+        permissions = []
+        for change in (cluster.kill, cluster.up) * 2:
+            change(3)
+            permissions += await _permissions_during(permit, 5)
+        [permission] = permissions
+        assert permission.reason.startswith("each membership change restarts the 12 s wait")
+        await _until_reason(permit, "this node holds the lock")
+
+
+async def test_plain_takeover_blames_no_membership_change(virtual_time) -> None:
+    """An earlier wait was restarted, but a holder has been heard since."""
+    async with (
+        simulated_cluster(nodes=5) as cluster,
+        aclosing(LockPermit("plain", stop_within=1, address=cluster.address(1))) as holder,
+        aclosing(LockPermit("plain", stop_within=1, address=cluster.address(2))) as standby,
+    ):
+        await _until_reason(standby, "waiting up to")
+        cluster.kill(5)
+        await _until_reason(standby, "membership")
+        await _until_reason(holder, "this node holds the lock")
+        await _permissions_during(holder, 1)
+        await _until_reason(standby, "holds the lock")
+        cluster.kill(1)
+        reasons = [permission.reason for permission in await _permissions_during(standby, 5)]
+        assert reasons[-1].startswith("waiting up to")
+        assert "membership" not in "".join(reasons)
+
+
+@pytest.mark.parametrize(
+    ("model", "algorithm", "fenced", "warnings"),
+    [
+        ("net", "lms", False, 1),
+        ("net", "2nodelms", False, 1),
+        ("net", "lms", True, 0),
+        ("net", "ffsplit", False, 0),
+        ("custom", "lms", False, 0),
+    ],
+)
+async def test_lms_warns_once_and_runs(virtual_time, caplog, model, algorithm, fenced, warnings) -> None:
+    async with (
+        simulated_cluster(nodes=2, device=DeviceConfig(model=model)) as cluster,
+        aclosing(LockPermit("lms", stop_within=1, fenced=fenced, address=cluster.address(1))) as permit,
+        Cmap.initialize(address=cluster.address(1)) as cmap,
+    ):
+        await cmap.set("quorum.device.net.algorithm", algorithm, ValueType.STRING)
+        cluster.qdevice(1)
+        await _until_reason(permit, "waiting up to")
+        cluster.kill(2)
+        await _until_reason(permit, "this node holds the lock")
+    assert len(caplog.messages) == warnings
+    assert all(f"with {algorithm}," in message and "ffsplit" in message for message in caplog.messages)
+
+
+@pytest.mark.parametrize(
+    ("kind", "word"),
+    [
+        (MessageKind.HEARTBEAT, b"here"),
+        (MessageKind.CLAIM, b"claims"),
+        (MessageKind.HOLD, b"holds"),
+        (MessageKind.STOPPED, b"stopped"),
+    ],
+)
+def test_lock_messages_match_version_0_1(kind: MessageKind, word: bytes) -> None:
+    """Nodes are upgraded one at a time, so different releases must be able to share a lock."""
+    raw = b'{"says": "%s", "id": "a1", "ring": [1, 8], "sent": 2.5, "terms": [18.6, 10.0, 16.0]}' % word
+    message = Message(kind, "a1", RingId(1, 8), 2.5, Terms(18.6, 10.0, 16.0))
+    assert encode(message) == raw
+    assert decode(raw) == message

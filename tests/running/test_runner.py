@@ -116,7 +116,7 @@ async def test_log_shows_interruption_reason() -> None:
 async def test_stop_reason_is_logged_if_corosync_hangs(near_deadline: float) -> None:
     permit = ScriptedPermit(Permission(near_deadline, "yes"))
     await permit.run(None, "done")
-    cause = "corosync did not respond in time, or this process was blocked"
+    cause = "a membership change took too long, corosync did not respond in time, or this process was blocked"
     silence = f"{cause}; the other nodes may continue without this one"
     assert permit.announced[:2] == ["starts: yes", f"stops: {silence}"]
 

@@ -14,7 +14,7 @@ from tests.qdevice.small_clusters import (
 )
 from votequorum_ipc.check import Bounds, DeviceKind, Reachability, check
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig, NodeConfig
-from votequorum_ipc.running.settings import unsafe_reason
+from votequorum_ipc.running.settings import is_majority, unsafe_reason
 from votequorum_ipc.types import NodeInfo
 
 
@@ -61,6 +61,17 @@ def test_lock_waits_only_if_cluster_can_split(votes: tuple[int, ...]) -> None:
                 continue
             for info in (partition.with_vote, partition.without_vote):
                 assert unsafe_reason(info, cmap_keys(config)) == "", (config, partition)
+
+
+@small_clusters
+def test_majority_matches_cluster_model(votes: tuple[int, ...]) -> None:
+    """Once corosync has seen all nodes, exactly the majorities are quorate without the device."""
+    for config in configurations([votes]):
+        for partition in partitions(config):
+            if partition.was_complete:
+                info = partition.without_vote
+                found = is_majority(partition.members, cmap_keys(config), info.qdevice_votes)
+                assert found == info.quorate, (config, partition)
 
 
 def ever_waits(config: ClusterConfig) -> bool:
@@ -116,3 +127,5 @@ def test_nodes_without_ids_are_counted() -> None:
     nodelist = {f"nodelist.node.{position}.ring0_addr": f"192.0.2.{position}" for position in range(3)}
     reasons = [unsafe_reason(partition.with_vote, nodelist) for partition in partitions(config)]
     assert any("only 2 of 4 votes" in reason for reason in reasons)
+    assert is_majority([701, 702, 703], nodelist, device_votes=1)
+    assert not is_majority([701, 702], nodelist, device_votes=1)

@@ -72,7 +72,7 @@ def command(
     if not command[0]:
         raise click.UsageError("COMMAND must not be empty")
     try:
-        permit = make_permit(lock, stop_within, fenced, address)
+        permit = make_permit(lock, stop_within, fenced, address, _warn)
     except InvalidParam as error:
         raise click.UsageError(printable(str(error))) from None
     try:
@@ -81,6 +81,10 @@ def command(
         print_error(error.strerror or str(error))
         exit_code = EXIT_RUN_FAILED
     sys.exit(exit_code)
+
+
+def _warn(message: str) -> None:
+    LossyOutput().error(f"warning: {message}")
 
 
 class _Runner:

@@ -59,7 +59,8 @@ async def run_while_quorate(
     corosync restarts, `work` keeps running, but for no longer than a failover normally takes.
 
     The "votequorum_ipc.running" logger reports when and why `work` starts, stops or has to wait. The messages
-    about waiting and stopping are warnings.
+    about waiting and stopping are warnings. A lock also logs a warning if corosync-qnetd uses `lms`, with
+    which two nodes can hold the lock.
 
     Unless `watchdog` is false, there are two cases in which this process prints a traceback to stderr and is
     then killed with SIGKILL:
@@ -105,7 +106,11 @@ async def run_while_quorate(
 
 
 def make_permit(
-    lock: str | None, stop_within: float, fenced: bool, address: str | os.PathLike[str] | None
+    lock: str | None,
+    stop_within: float,
+    fenced: bool,
+    address: str | os.PathLike[str] | None,
+    warn: Callable[[str], None] = _log.warning,
 ) -> Permit:
     """Return a `LockPermit` if `lock` is given, otherwise a `QuorumPermit`.
 
@@ -116,7 +121,7 @@ def make_permit(
         return QuorumPermit(address)
     if not isinstance(lock, str):
         raise InvalidParam(f"lock must be a str, got {lock!r}")
-    return LockPermit(lock, stop_within=stop_within, fenced=fenced, address=address)
+    return LockPermit(lock, stop_within=stop_within, fenced=fenced, address=address, warn=warn)
 
 
 @contextlib.contextmanager

@@ -75,6 +75,8 @@ class LockGroup:
         self.names: dict[int, str] = {}
         """Node names by node id. A node without a name maps to an empty string."""
         self.local_node_id = 0
+        self.decision: QuorumV1Notification | None = None
+        """The latest quorum decision."""
         self.config_changed = True
         """Whether the configuration may have changed. The caller clears this flag once it has reread the
         configuration."""
@@ -107,6 +109,7 @@ class LockGroup:
             self.local_node_id = await self._cpg.local_get()
             self._joined = False
             self._ring_before_join = None
+            self.decision = None
             self.config_changed = True
             await self._cpg.join(self._group_name)
             self._connections = stack.pop_all()
@@ -163,6 +166,7 @@ class LockGroup:
         while (notification := self._quorum.next_event_nowait()) is not None:
             if isinstance(notification, QuorumV1Notification):
                 self.config_changed = True
+                self.decision = notification
                 contender.on_quorum(notification.ring_id, notification.quorate, boottime())
             elif self.votequorum is None and isinstance(notification, QuorumNodelistNotification):
                 # Without a quorum provider, corosync considers every ring quorate.

@@ -8,8 +8,10 @@ lost, the lease remains valid until it expires, and the member rejoins under the
 from __future__ import annotations
 
 import contextlib
+import logging
 import math
 import os
+from collections.abc import Callable
 from typing import Final
 
 from .._runtime.backend import checkpoint
@@ -21,10 +23,14 @@ from ..node.services import ReconnectBackoff, Reconnecting
 from .group import LockGroup
 from .permit import Permission
 from .rules import HEARTBEAT, Contender, MessageKind, Terms
-from .settings import read_terms
+from .settings import Settings, read_settings
 
 _RESPONSE_TIMEOUT: Final = 10.0
 """How long to wait for corosync to accept a connection and respond, in seconds."""
+
+_FENCED_HINT: Final = " (or use --fenced if your cluster fences failed nodes)"
+
+_log = logging.getLogger(__package__)
 
 
 class LockPermit:
@@ -37,6 +43,7 @@ class LockPermit:
         fenced: Pass True if the cluster fences failed nodes. This lets you use the lock even if the
             configuration allows two partitions to be quorate simultaneously.
         address: The address of corosync's services.
+        warn: Called with each new warning about the configuration.
 
     Raises:
         InvalidParam: The name or address is invalid, or `stop_within` is infinite.
@@ -49,6 +56,7 @@ class LockPermit:
         stop_within: float,
         fenced: bool = False,
         address: str | os.PathLike[str] | None = None,
+        warn: Callable[[str], None] = _log.warning,
     ) -> None:
         if stop_within == math.inf:
             raise InvalidParam(
@@ -58,6 +66,8 @@ class LockPermit:
         self._address = address
         self._stop_within = stop_within
         self._fenced = fenced
+        self._warn = warn
+        self._last_warning = ""
         default_terms = Terms(FailoverTimes.of({}).total, stop_within)
         self._contender = Contender(os.urandom(8).hex(), default_terms, boottime())
         self._reset_connection()
@@ -123,8 +133,8 @@ class LockPermit:
 
     def _current_permission(self) -> Permission:
         contender = self._contender
-        if contender.deadline is not None and contender.connection_error:
-            return Permission(contender.deadline, "the lock cannot be renewed", contender.connection_error)
+        if contender.deadline is not None and contender.renewal_obstacle:
+            return Permission(contender.deadline, "the lock cannot be renewed", contender.renewal_obstacle)
         return Permission(contender.deadline, contender.reason)
 
     def _reset_connection(self) -> None:
@@ -188,18 +198,24 @@ class LockPermit:
         """
         with contextlib.suppress(TryAgain), move_on_after_silence(HEARTBEAT):
             at_startup = not self._has_read_terms
-            terms, unsafe_reason = await read_terms(
-                group.cmap, group.votequorum, self._stop_within, at_startup
-            )
-            if self._fenced:
-                unsafe_reason = ""
-            if unsafe_reason:
-                unsafe_reason += " (or use --fenced if your cluster fences failed nodes)"
-                # An unsafe configuration is fatal at startup, unless it includes a quorum device. In that
-                # case, it may become safe once corosync has seen more nodes.
-                if at_startup and not terms.device:
-                    self._contender.fatal_error = unsafe_reason
-            self._contender.terms = terms
-            self._contender.set_unsafe(unsafe_reason)
+            settings = await read_settings(group, self._stop_within, at_startup)
+            self._contender.terms = settings.terms
+            self._contender.majority_ring = settings.majority_ring
+            if not self._fenced:
+                self._check_safety(settings, at_startup)
             self._has_read_terms = True
             group.config_changed = False
+
+    def _check_safety(self, settings: Settings, at_startup: bool) -> None:
+        if settings.warning and settings.warning != self._last_warning:
+            self._warn(settings.warning + _FENCED_HINT)
+        self._last_warning = settings.warning
+
+        unsafe_reason = settings.unsafe_reason
+        if unsafe_reason:
+            unsafe_reason += _FENCED_HINT
+            # An unsafe configuration is fatal at startup, unless it includes a quorum device. In that case,
+            # it may become safe once corosync has seen more nodes.
+            if at_startup and not settings.terms.device:
+                self._contender.fatal_error = unsafe_reason
+        self._contender.set_unsafe(unsafe_reason)

@@ -26,14 +26,21 @@ period in ring B started later still, so by the time it ends, the holder's lease
 stopped. Within one ring, all members agree on the winner, because they receive the same messages in the same
 order.
 
+Every new ring restarts the quiet period, even if a majority has stayed together. A node that has left may
+have renewed its lease with messages that reached nobody else, because the token can pass while multicasts are
+lost.
+
 With a quorum device, two quorate rings may have no node in common. Both rings can count the device's vote for
 up to `Terms.device` seconds, so the quiet period is extended by that time.
 
 In addition, a corosync daemon that was frozen may still count a vote that expired long ago. To detect this,
 all members send heartbeats. If one of a member's own messages takes too long to come back, the member neither
-acquires nor renews the lease for the next `Terms.device` seconds. A member that has just joined cannot know
-whether corosync was frozen earlier. If it receives STOPPED during its first `FREEZE_THRESHOLD` seconds, it
-therefore still waits for the full quiet period.
+acquires nor renews the lease for the next `Terms.device` seconds, except in a ring that has a majority of all
+votes without the device. Such a ring shares a node with every other quorate ring, whichever way the device
+votes. A member that has just joined cannot know whether corosync was frozen earlier. If it receives STOPPED
+during its first `FREEZE_THRESHOLD` seconds, it therefore still waits for the full quiet period.
+
+`python -m tests.running` checks this protocol against 10,000 simulated histories.
 """
 
 from __future__ import annotations
@@ -56,6 +63,11 @@ MARGIN: Final = 1.0
 FREEZE_THRESHOLD: Final = 2.0
 """With a quorum device, we assume that corosync was frozen if one of our own messages takes more than this
 many seconds to come back, or if there is a gap this long between two events."""
+
+UNKNOWN_DELAY: Final = (
+    "a membership change took too long, corosync did not respond in time, or this process was blocked"
+)
+"""The possible causes if a deadline passes and nothing has reported an error."""
 
 
 class MessageKind(enum.Enum):
@@ -175,6 +187,8 @@ class Contender:
         self.id = own_id
         self.terms = terms
         """The lock's current timing parameters. The caller may replace them at any time."""
+        self.majority_ring: RingId | None = None
+        """A ring whose nodes have a majority of all votes without the quorum device. The caller sets this."""
         self.deadline: float | None = None
         """When the lease expires, or None if this member has no lease."""
         self.fatal_error: str | None = None
@@ -198,6 +212,8 @@ class Contender:
         self._was_quorate = False
         """Whether we have had quorum since connecting. After a restart, corosync isn't quorate until it finds
         its peers. We use this flag to avoid mistaking that for a loss of quorum."""
+        self._wait_restarted = False
+        """Whether a new ring has cut a quiet period short since we last heard from a holder."""
         self._last_event_at = now
         self._distrust_until = -math.inf
 
@@ -248,9 +264,25 @@ class Contender:
             return "this node does not have quorum"
         if self.holder is not None and state is not None and state.holder != self.id:
             return f"{name_of(self.holder, self.names)} holds the lock"
+        if self._wait_restarted:
+            return (
+                f"each membership change restarts the {self._quiet_period:.0f} s wait for the lock; "
+                "if this persists, look for a failing node or link in corosync's log"
+            )
         if state is None or self._last_event_at < state.quiet_since + 2 * HEARTBEAT:
             return "the lock holder is not known yet"
         return f"waiting up to {self._quiet_period:.0f} s in case another node still holds the lock"
+
+    @property
+    def renewal_obstacle(self) -> str:
+        """Why a lease cannot be renewed at the moment, or an empty string if we know of no reason."""
+        if self.connection_error:
+            return self.connection_error
+        if self._ring_state is not None and self._distrusts_quorum(self._last_event_at):
+            return (
+                "this process, corosync or the network stalled, so the quorum device's vote may be outdated"
+            )
+        return ""
 
     @property
     def _quiet_period(self) -> float:
@@ -295,6 +327,8 @@ class Contender:
         if state is None or message.ring != state.ring:
             # The message was queued in an earlier ring. Its sender ignores it too.
             return
+        if message.kind is MessageKind.HOLD:
+            self._wait_restarted = False
         if message.id == self.id:
             self._handle_echo(message, node, state, now)
         elif message.kind is not MessageKind.HEARTBEAT:
@@ -333,6 +367,10 @@ class Contender:
     def _update_ring_state(self, now: float) -> None:
         ring = self._ring
         if ring is None or not self.quorate:
+            was_waiting = self._ring_state is not None and self.holder is None and self.deadline is None
+            is_new_ring = ring is not None and self.quorate is None
+            if was_waiting and is_new_ring:
+                self._wait_restarted = True
             self._ring_state = None
             if self._was_quorate and self.quorate is False:
                 self._drop_lease("this node has lost quorum")
@@ -349,10 +387,7 @@ class Contender:
         """
         self._apply_terms(now)
         if self.deadline is not None and now >= self.deadline:
-            if self.connection_error:
-                self._drop_lease(f"the lease expired: {self.connection_error}")
-            else:
-                self._drop_lease("the lease expired because the cluster did not respond in time")
+            self._drop_lease(f"the lease expired: {self.renewal_obstacle or UNKNOWN_DELAY}")
 
         if self._stop_unannounced:
             self._send(MessageKind.STOPPED, now)
@@ -390,7 +425,7 @@ class Contender:
     def _may_claim(self, state: _RingState, now: float) -> bool:
         if self._work_may_be_running or self._leaving or self._unsafe_reason:
             return False
-        if now < self._distrust_until:
+        if self._distrusts_quorum(now):
             return False
         if state.released or state.claimed_at is not None:
             return True
@@ -419,7 +454,7 @@ class Contender:
         previous = state.last_echo
         if previous is None or message.sent >= previous.received:
             state.last_echo = _Echo(message, now)
-            if previous is not None and now >= self._distrust_until:
+            if previous is not None and not self._distrusts_quorum(now):
                 self._handle_confirmed(previous.message, state, now)
         if confirm_immediately:
             self._send_state(now)
@@ -485,8 +520,13 @@ class Contender:
         """Don't acquire or renew the lease until any stale device vote has timed out.
 
         corosync may be counting a device vote that has expired, so we can't rely on its quorum state for the
-        next `Terms.device` seconds.
+        next `Terms.device` seconds. We record this even in `majority_ring`, because the next ring may depend
+        on the device.
         """
         self._distrust_until = now + self.terms.device
-        if self._ring_state is not None and self.deadline is None:
+        if self._ring_state is not None and self.deadline is None and self._distrusts_quorum(now):
             self._ring_state.record_unknown_holder(now)
+
+    def _distrusts_quorum(self, now: float) -> bool:
+        """Return whether the current ring may owe its quorum to a device vote that has expired."""
+        return now < self._distrust_until and self._ring != self.majority_ring

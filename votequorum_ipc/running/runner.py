@@ -18,6 +18,7 @@ from .._runtime.backend import move_on_after, shielded
 from .._runtime.tasks import run_with_background_task
 from .._util.kernel import boottime
 from .permit import Permission, Permit
+from .rules import UNKNOWN_DELAY
 
 T = TypeVar("T")
 
@@ -110,7 +111,7 @@ def _expiry_cause(latest: Permission) -> str:
     """Explain why a deadline was not extended, given the latest permission."""
     if latest.detail:
         return latest.text
-    return "corosync did not respond in time, or this process was blocked"
+    return UNKNOWN_DELAY
 
 
 class _PermitTracker:

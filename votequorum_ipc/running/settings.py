@@ -7,33 +7,74 @@ corosync has seen all nodes, as `node.votes` explains. Only one of the quorate p
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Final
+from collections.abc import Collection, Mapping
+from typing import Final, NamedTuple
 
-from ..cmap import Cmap
-from ..node.failover import TIMEOUT_KEYS, FailoverTimes
+from ..node.failover import MODEL, TIMEOUT_KEYS, FailoverTimes
 from ..node.nodelist import PREFIX
 from ..node.votes import MAX_VOTES, member_votes, node_votes
-from ..types import FEATURES, InfoFlags, NodeInfo, Value
-from ..votequorum import Votequorum
+from ..types import FEATURES, InfoFlags, NodeInfo, RingId, Value
+from .group import LockGroup
 from .rules import Terms
 
 _DEVICE_TIMEOUT_FACTOR: Final = 1.6
 """corosync-qdevice can take 1.6 times `quorum.device.timeout` to give up on an unreachable server. Its vote
 still counts until then."""
 
+_ALGORITHM: Final = "quorum.device.net.algorithm"
 
-async def read_terms(
-    cmap: Cmap, votequorum: Votequorum | None, stop_within: float, at_startup: bool
-) -> tuple[Terms, str]:
-    """Return the lock's timing parameters for this cluster, along with the result of `unsafe_reason`."""
-    nodelist = await cmap.items(PREFIX)
-    times = FailoverTimes.of(await cmap.get_all(TIMEOUT_KEYS))
+
+class Settings(NamedTuple):
+    """What the cluster's configuration means for a lock."""
+
+    terms: Terms
+    unsafe_reason: str
+    """The result of `unsafe_reason`."""
+    warning: str = ""
+    """The result of `device_warning`."""
+    majority_ring: RingId | None = None
+    """The ring of the latest quorum decision, if it has a majority without the device."""
+
+
+async def read_settings(group: LockGroup, stop_within: float, at_startup: bool) -> Settings:
+    """Query corosync for the settings that affect a lock."""
+    nodelist = await group.cmap.items(PREFIX)
+    keys = await group.cmap.get_all((*TIMEOUT_KEYS, _ALGORITHM))
     info = None
-    if votequorum is not None:
-        info = await votequorum.getinfo()
+    majority_ring = None
+    if group.votequorum is not None:
+        info = await group.votequorum.getinfo()
+        # getinfo doesn't say which ring its total is for, so we add up the members' votes ourselves.
+        decision = group.decision
+        if decision is not None and is_majority(decision.members, nodelist, info.qdevice_votes):
+            majority_ring = decision.ring_id
+    times = FailoverTimes.of(keys)
     terms = Terms(lease=times.total, stop_within=stop_within, device=_DEVICE_TIMEOUT_FACTOR * times.device)
-    return terms, unsafe_reason(info, nodelist, strict=at_startup and not terms.device)
+    reason = unsafe_reason(info, nodelist, strict=at_startup and not terms.device)
+    return Settings(terms, reason, device_warning(keys), majority_ring)
+
+
+def is_majority(members: Collection[int], nodelist: Mapping[str, Value], device_votes: int) -> bool:
+    """Return whether `members` have more votes than the other nodes and the device together."""
+    votes = node_votes(nodelist)
+    # A member whose id isn't listed can be any of the entries that have no id.
+    unlisted = min((count for node_id, count in votes.items() if node_id < 0), default=0)
+    present = sum(votes.get(node_id, unlisted) for node_id in members)
+    return 2 * present > sum(votes.values()) + device_votes
+
+
+def device_warning(keys: Mapping[str, Value]) -> str:
+    """Return a warning if corosync-qnetd can vote for two partitions, otherwise an empty string.
+
+    This isn't an `unsafe_reason`, because people choose lms so that their service runs on the last node.
+    """
+    algorithm = keys.get(_ALGORITHM)
+    if keys.get(MODEL) != "net" or algorithm not in ("lms", "2nodelms"):
+        return ""
+    return (
+        f"with {algorithm!s}, corosync-qnetd can vote for two partitions, and two nodes then hold the lock; "
+        "set 'algorithm: ffsplit' and 'votes: 1' for the quorum device in corosync.conf"
+    )
 
 
 def unsafe_reason(info: NodeInfo | None, nodelist: Mapping[str, Value], *, strict: bool = False) -> str:
