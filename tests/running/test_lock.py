@@ -441,7 +441,7 @@ async def _permissions_during(permit: LockPermit, seconds: float) -> list[Permis
     return permissions
 
 
-@pytest.mark.parametrize(("nodes", "down", "stall"), [(2, (), 2.5), (2, (), 15), (4, (4,), 5)])
+@pytest.mark.parametrize(("nodes", "down", "stall"), [(2, (), 3), (2, (), 15), (4, (4,), 8)])
 async def test_stall_in_majority_keeps_lock(virtual_time, nodes, down, stall) -> None:
     async with (
         simulated_cluster(nodes=nodes, device=DeviceConfig(votes=1)) as cluster,

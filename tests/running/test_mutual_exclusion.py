@@ -83,6 +83,22 @@ def test_lock_has_one_holder_after_partitions_merge() -> None:
     assert [member.deadline is None for member in members] == [False, True, True]
 
 
+def test_late_release_reveals_frozen_corosync() -> None:
+    """A member that is releasing the lock sends no other message whose delay it could notice."""
+    member = Contender("a", Terms(5, 1, device=4), 0)
+    _run_in_ring([member], RingId(1, 1), 0)
+    assert member.deadline is not None
+    member.outgoing.clear()
+    now = 20.0
+    member.on_work_stopped(now)
+    while now < 60:
+        now += HEARTBEAT
+        member.tick(now)
+    while member.outgoing:
+        member.on_message(member.outgoing.pop(0), 0, now)
+    assert member.deadline is None
+
+
 def _run_in_ring(members: list[Contender], ring: RingId, now: float) -> None:
     """Simulate 20 seconds in one ring.
 

@@ -320,6 +320,7 @@ class Contender:
     def on_message(self, message: Message, node: int, now: float) -> None:
         """Handle a message from the group, which may be the echo of one that we sent."""
         self._detect_freeze(now)
+        self._detect_late_echo(message, now)
         if message.kind is MessageKind.STOPPED:
             self._handle_stopped(message.id, now)
             return
@@ -436,9 +437,6 @@ class Contender:
             self._ring_state.withdraw_claim()
 
     def _handle_echo(self, message: Message, node: int, state: _RingState, now: float) -> None:
-        if self.terms.device and now - message.sent > FREEZE_THRESHOLD:
-            self._distrust_quorum(now)
-
         # This message isn't confirmed until we send another one and get that back too. Normally, we leave the
         # sending to the next call to `tick`. But we send right away if this is the first message that we've
         # gotten back in this ring, or if we have just won the race for the lock.
@@ -515,6 +513,17 @@ class Contender:
         if self.terms.device and now - self._last_event_at > FREEZE_THRESHOLD:
             self._distrust_quorum(now)
         self._last_event_at = now
+
+    def _detect_late_echo(self, message: Message, now: float) -> None:
+        """If our own message was delayed although the ring is unchanged, assume that corosync was frozen.
+
+        This includes STOPPED, because we send nothing else until that has come back.
+        """
+        state = self._ring_state
+        if message.id != self.id or state is None or message.ring != state.ring:
+            return
+        if self.terms.device and now - message.sent > FREEZE_THRESHOLD:
+            self._distrust_quorum(now)
 
     def _distrust_quorum(self, now: float) -> None:
         """Don't acquire or renew the lease until any stale device vote has timed out.
