@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from itertools import pairwise
+from typing import Final
 
 from .devices import DeviceKind, DeviceModel
 from .events import DeviceReturns
@@ -18,6 +19,13 @@ from .proofs import ruled_out
 from .properties import SPLIT_BRAIN
 from .qdevice_keys import device_kind, uses_2nodelms
 from .scenario import Story, StoryStep, occurs_in_usual_order
+
+# ffsplit withdraws its vote from one partition before it gives it to another. The lms algorithms don't, so a
+# node that reconnects or resumes at the wrong moment might get a second vote.
+_LMS_ASSUMPTION: Final = (
+    "no node is paused, and that corosync-qnetd is reachable from all running nodes or from none; "
+    "ffsplit is safer"
+)
 
 
 def caveat(cluster: HealthyCluster, story: Story) -> str:
@@ -97,15 +105,16 @@ def device_assumption(
         return ""
 
     if kind is device_kind(config):
-        # ffsplit withdraws its vote from one partition before it gives it to another. The lms algorithms
-        # don't, so a node that reconnects at the wrong moment might get a second vote.
         if needs_exclusion and kind in (DeviceKind.LMS, DeviceKind.EXCLUSIVE):
-            return "corosync-qnetd is reachable from all running nodes or from none"
+            return _LMS_ASSUMPTION
         return ""
     if kind is DeviceKind.NONE:
         return "the quorum device never votes"
     if cluster.device.is_qnetd:
-        return f"the quorum device votes like corosync-qnetd with {kind}"
+        assumption = f"the quorum device votes like corosync-qnetd with {kind}"
+        if needs_exclusion and kind is DeviceKind.LMS:
+            assumption += f", that {_LMS_ASSUMPTION}"
+        return assumption
     duties = []
     if needs_vote:
         duties.append("votes for the surviving nodes")

@@ -22,6 +22,9 @@ def validate_options(options: Options) -> None:
         _validate_inputs(options)
     _warn_about_ignored_options(options)
     _warn_about_ignored_processes(options)
+    if options.release < (3,):
+        version = ".".join(map(str, options.release))
+        _warn(f"applying the rules of corosync 3, so the result may be wrong for corosync {version}")
 
 
 def _warn_about_ignored_options(options: Options) -> None:
