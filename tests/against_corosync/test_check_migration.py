@@ -7,6 +7,8 @@ nodes really use the new settings.
 
 from __future__ import annotations
 
+import re
+import signal
 from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 
@@ -19,16 +21,18 @@ from harness.host import Host
 from harness.skipping import skip_unavailable
 from harness.switch import Switch, SwitchError
 from harness.waiting import eventually
+from tests.qdevice.support import require_program
 from votequorum_ipc.blocking import Votequorum
 from votequorum_ipc.check.migration import plan_migration
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
-from votequorum_ipc.types import RingId
+from votequorum_ipc.types import InfoFlags, RingId
 
 pytestmark = pytest.mark.timeout(300)
 
 A = "192.0.2"
 B = "198.51.100"
-MACHINES = (1, 2, 3, 4)
+QNETD = f"{A}.100"
+MACHINES = (1, 2, 3, 4, 5)
 
 
 @dataclass(frozen=True)
@@ -40,6 +44,8 @@ class File(Config):
     moved: tuple = ()
     """Machines that use network B regardless of `links`."""
     has_device: bool = False
+    algorithm: str = ""
+    """The algorithm of a real corosync-qdevice. `has_device` is for a stand-in."""
 
     def render(self, state_dir):
         totem = {
@@ -64,13 +70,19 @@ class File(Config):
         lines += [f"{key}: {value}" for key, value in self.quorum.items()]
         if self.has_device:
             lines += ["device {", "model: net", "votes: 1", "timeout: 300000", "}"]
-        lines += ["}", "system {", f"state_dir: {state_dir}", "}"]
+        if self.algorithm:
+            lines += ["device {", "model: net"]
+            if self.algorithm != "lms":
+                lines.append("votes: 1")
+            lines += ["net {", f"host: {QNETD}", "tls: off", f"algorithm: {self.algorithm}", "}", "}"]
+        lines += ["}", "system {", "sched_rr: no", f"state_dir: {state_dir}", "}"]
         lines += ["logging {", "to_stderr: yes", "to_syslog: no", "}"]
         return "\n".join(lines) + "\n"
 
 
 class Operator:
-    def __init__(self, daemons, stack):
+    def __init__(self, daemons, switch, stack):
+        self.switch = switch
         self.daemons = daemons
         self.stack = stack
         self.devices = []
@@ -185,7 +197,7 @@ def operator(real_corosync, tmp_path):
             switch.add_address(host, f"{B}.{machine}")
             daemons[machine] = Daemon(host, File(), host.directory, machine)
             stack.callback(daemons[machine].discard)
-        yield Operator(daemons, stack)
+        yield Operator(daemons, switch, stack)
 
 
 KNET = File()
@@ -324,3 +336,176 @@ def test_config_reload_keeps_old_knet_port(operator):
     sockets = operator.running[0].host.run(["cat", "/proc/net/udp"]).stdout
     assert f":{5405:04X} " in sockets
     assert f":{5500:04X} " not in sockets
+
+
+class Reader:
+    """Does what a step says, with a real corosync-qdevice. Node ids must equal machine numbers."""
+
+    def __init__(self, operator, new):
+        self.operator = operator
+        self.new = new
+        self.qdevices = {}
+
+    def start_qnetd(self):
+        require_program("corosync-qdevice", "corosync-qdevice")
+        require_program("corosync-qnetd", "corosync-qnetd")
+        host = self.operator.switch.host
+        host.run(["ip", "address", "add", f"{QNETD}/24", "dev", "bridge0"], check=True)
+        host.run(["mkdir", "/run/corosync-qnetd"], check=True)
+        host.start(["corosync-qnetd", "-f", "-s", "off"], host.directory / "qnetd.log")
+
+    def start_qdevices(self, *machines):
+        self.settle()
+        for machine in machines:
+            host = self.operator.daemons[machine].host
+            host.run(["mkdir", "-p", "/run/corosync-qdevice"], check=True)
+            self.qdevices[machine] = host.start(["corosync-qdevice", "-f"], host.directory / "qdevice.log")
+        for machine in machines:
+            info = self.operator.daemons[machine].info
+            eventually(lambda info=info: info()["flags"] & InfoFlags.QDEVICE_CAST_VOTE)
+
+    def stop_qdevices(self, *machines):
+        for machine in machines:
+            self.qdevices[machine].signal(signal.SIGTERM)
+            self.qdevices.pop(machine).wait()
+
+    def settle(self):
+        """Wait until the running nodes form one membership, and return the status of each."""
+
+        def agreed():
+            statuses = [daemon.status() for daemon in self.operator.running]
+            is_whole = all(status and len(status.members) == len(statuses) for status in statuses)
+            # A status takes several calls, so it can mix the states before and after a change.
+            if is_whole and statuses == [daemon.status() for daemon in self.operator.running]:
+                return statuses
+            return None
+
+        return eventually(agreed, otherwise=self.operator.describe) if self.operator.running else []
+
+    def margin(self):
+        """The number of nodes that may fail according to the node with the fewest votes, or -1."""
+        statuses = self.settle()
+        if not statuses or not all(status.quorate for status in statuses):
+            return -1
+        spare = min(status.info["total_votes"] - status.info["quorum"] for status in statuses)
+        return min(max(spare, 0), len(statuses) - 1)
+
+    def file(self, text):
+        """Return the file that a step describes."""
+        file = self.new
+        if nodes := re.search(r"with nodes ([\d ]+)", text):
+            file = replace(file, ids={int(node): int(node) for node in nodes[1].split()})
+        if "without device" in text:
+            file = replace(file, algorithm="")
+        quorum = {
+            key: value for key, value in file.quorum.items() if not re.search(rf"without {key}\b", text)
+        }
+        return replace(file, quorum=quorum)
+
+    def follow(self, text):
+        """Carry out a step. If it restarts nodes, return the lowest margin in the meantime."""
+        operator = self.operator
+        text = text.partition(": ")[0]
+        machines = [daemon.nodeid for daemon in operator.running]
+        if node := re.search(r"on node (\d)", text):
+            machines = [int(node[1])]
+
+        if text.startswith("restart corosync on one node at a time"):
+            return min(self.restart(machine, text) for machine in machines)
+        if text.startswith("stop "):
+            if "corosync-qdevice" in text:
+                self.stop_qdevices(*machines)
+            if text.startswith("stop corosync "):
+                operator.stop(*machines)
+        elif text == "delete /state/ev_tracking on all nodes":
+            for daemon in operator.daemons.values():
+                (daemon.directory / "state" / "ev_tracking").unlink(missing_ok=True)
+        elif "corosync-cfgtool -R" in text:
+            operator.reload(self.file(text))
+        else:
+            self.start(machines, text)
+        return None
+
+    def start(self, machines, text):
+        if text.startswith("install the new file and start corosync"):
+            machines = list(self.new.ids)
+            self.operator.start_all(self.new)
+        elif text != "start corosync-qdevice on all nodes":
+            assert "start corosync on" in text
+            self.operator.start(*machines)
+        if "corosync-qdevice" in text:
+            self.start_qdevices(*machines)
+
+    def restart(self, machine, text):
+        self.operator.stop(machine)
+        margin = self.margin()
+        self.start([machine], text)
+        self.settle()
+        return margin
+
+
+def sized(nodes, algorithm="", **quorum):
+    """Return a file with this number of nodes, or with these node ids."""
+    ids = range(1, nodes + 1) if isinstance(nodes, int) else nodes
+    return File(ids={node: node for node in ids}, algorithm=algorithm, quorum=quorum)
+
+
+OPTIONS = {
+    "plain": {},
+    "ffsplit": {"algorithm": "ffsplit"},
+    "lms": {"algorithm": "lms"},
+    "wait_for_all": {"wait_for_all": 1},
+    "auto_tie_breaker": {"auto_tie_breaker": 1},
+    "last_man_standing": {"last_man_standing": 1},
+    "allow_downscale": {"allow_downscale": 1},
+    "tracking": {"expected_votes_tracking": 1},
+    "lms and wait_for_all": {"algorithm": "lms", "wait_for_all": 1},
+    "ffsplit and tracking": {"algorithm": "ffsplit", "expected_votes_tracking": 1},
+}
+
+RESIZES = {
+    **{name: (sized(2, **options), sized(4, **options)) for name, options in OPTIONS.items()},
+    "two_node": (sized(2, two_node=1), sized(4)),
+    "two_node or ffsplit": (sized(2, two_node=1), sized(4, "ffsplit")),
+    "ffsplit or third node": (sized(2, "ffsplit"), sized(3)),
+    "ffsplit or lms": (sized(2, "ffsplit"), sized(3, "lms")),
+    "expected_votes": (sized(2, "ffsplit", expected_votes=3), sized(4, "ffsplit", expected_votes=5)),
+    "one node": (sized(1), sized(2, two_node=1)),
+    "lowest ids": (sized([3, 4], auto_tie_breaker=1), sized(4, auto_tie_breaker=1)),
+    "restart with device": (sized(2, "ffsplit"), sized(4, "ffsplit", wait_for_all=1)),
+    "tracking with quorum": (sized(3, expected_votes_tracking=1), sized(5, expected_votes_tracking=1)),
+    "tracking on one side": (sized(3), sized(4, expected_votes_tracking=1)),
+    "tracking and replacement": (sized(3), sized([1, 2, 4], allow_downscale=1)),
+    "options for even sizes": (sized(2), sized(4, auto_tie_breaker=1, last_man_standing=1)),
+}
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("direction", ["grow", "shrink"])
+@pytest.mark.parametrize("name", RESIZES)
+def test_resized_cluster_survives_as_planned(name, direction, operator):
+    """Each step must leave at least the promised margin. At the end, that many nodes really crash."""
+    old, new = RESIZES[name] if direction == "grow" else reversed(RESIZES[name])
+    plan = plan_migration(*(parse_corosync_conf(file.render("/state")) for file in (old, new)))
+    reader = Reader(operator, new)
+    if old.algorithm or new.algorithm:
+        reader.start_qnetd()
+    operator.start_all(old)
+    if old.algorithm:
+        reader.start_qdevices(*old.ids)
+    assert reader.margin() >= 0
+
+    for step in plan.steps:
+        lowest = reader.follow(step.text)
+        if lowest is None:
+            eventually(lambda step=step: reader.margin() >= step.survives, otherwise=str(step))
+            lowest = reader.margin()
+        assert lowest >= step.survives, step
+        assert (lowest >= 0) == step.is_quorate, step
+
+    survives = plan.steps[-1].survives
+    if not plan.steps[-1].text.startswith("restart"):
+        assert reader.margin() == survives
+    for daemon in operator.running[: max(survives, 0)]:
+        daemon.kill()
+    eventually(lambda: reader.margin() >= 0, otherwise=operator.describe)

@@ -17,6 +17,8 @@ from votequorum_ipc.cluster import Cluster
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 
 DEVICE = ("device {", "model: net", "votes: 1", "net {", "host: q", "}", "}")
+CUSTOM = ("device {", "model: custom", "}")
+TRACKING = "expected_votes_tracking: 1"
 RELOAD = "install the new file on all nodes"
 FULL_STOP = ["stop corosync on all nodes", "install the new file and start corosync on all nodes"]
 ROLLING = "restart corosync on one node at a time"
@@ -112,6 +114,41 @@ PLANS = {
         conf(4, "last_man_standing: 1", "auto_tie_breaker: 1"),
         FULL_STOP,
     ),
+    "new node rejects an intermediate file": (
+        conf(2),
+        conf(4, "last_man_standing: 1", "auto_tie_breaker: 1"),
+        FULL_STOP,
+    ),
+    "more nodes with a device": (
+        conf(2, *DEVICE),
+        conf(4, *DEVICE),
+        [
+            "install the new file (but with nodes 1 2 3)",
+            "start corosync on node 3, followed by corosync-qdevice",
+            RELOAD,
+            "start corosync on node 4, followed by corosync-qdevice",
+        ],
+    ),
+    "more nodes with a custom device": (
+        conf(2, *CUSTOM),
+        conf(3, *CUSTOM),
+        [RELOAD, "start corosync on node 3, followed by the quorum device"],
+    ),
+    "restart with a device": (
+        conf(2, *DEVICE),
+        conf(2, "wait_for_all: 1", *DEVICE),
+        [RELOAD, f"{ROLLING}, followed by corosync-qdevice"],
+    ),
+    "below the tracked quorum": (
+        conf(4, TRACKING),
+        conf(2, TRACKING),
+        [FULL_STOP[0], "delete /var/lib/corosync/ev_tracking", FULL_STOP[1]],
+    ),
+    "fewer nodes and no tracking": (
+        conf(5, TRACKING),
+        conf(4),
+        ["stop corosync on node 5", "install the new file", ROLLING, RELOAD],
+    ),
     "new device": (conf(2), conf(2, *DEVICE), [RELOAD, "start corosync-qdevice"]),
     "no device": (conf(2, *DEVICE), conf(2), ["stop corosync-qdevice", RELOAD]),
     "device host": (
@@ -181,6 +218,8 @@ HEAVY = conf(3).replace("nodeid: 2", "nodeid: 2\nquorum_votes: 3")
     [
         (conf(2), conf(2, *DEVICE), [0, 1]),
         (conf(3), udpu(conf(3)), [-1, 1]),
+        (conf(4, TRACKING), conf(3, TRACKING), [0, 0]),
+        (conf(3, TRACKING), conf(4, TRACKING), [1, 1]),
         (conf(1), conf(1, "wait_for_all: 1"), [0, -1]),
         (HEAVY, with_totem(HEAVY, "link_mode: rr"), [0, -1]),
     ],
@@ -260,6 +299,20 @@ def test_warns_if_new_file_might_not_start(new, warning, status, tmp_path):
     result = run_from(tmp_path, THREE, new)
     assert [line for line in result.stdout.splitlines() if line.startswith("warning: ") and warning in line]
     assert result.exit_code == status
+
+
+@pytest.mark.parametrize(
+    ("options", "warning"),
+    [
+        ((TRACKING,), "warning: corosync will keep expecting 4 votes instead of 3"),
+        (("allow_downscale: 1",), "warning: corosync will keep expecting 4 votes instead of 3"),
+        (CUSTOM, "with a Lease, first stop the device"),
+    ],
+)
+def test_only_shrinking_gets_a_warning(options, warning, tmp_path):
+    small, large = conf(3, *options), conf(4, *options)
+    assert warning in run_from(tmp_path, large, small, "--faults", "1").stdout
+    assert plan(small, large).warnings == ()
 
 
 def test_unchanged_requirement_causes_no_warning(tmp_path):

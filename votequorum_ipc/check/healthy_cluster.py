@@ -36,6 +36,7 @@ class HealthyCluster:
         absent: The ids of nodes that are configured but not running.
         wait_for_all: Whether the wait_for_all option can still block quorum, if it is enabled. Pass False if
             the nodes have already seen each other.
+        tracked: The expected votes that any of the nodes has stored for expected_votes_tracking, or 0.
 
     Attributes:
         nodeids: The ids of the running nodes, sorted.
@@ -48,6 +49,7 @@ class HealthyCluster:
         absent: Collection[int] = (),
         *,
         wait_for_all: bool = True,
+        tracked: int = 0,
     ) -> None:
         self.config = config
         self.rules = effective_rules(config)
@@ -57,6 +59,7 @@ class HealthyCluster:
         self.nodeids = tuple(sorted(set(config.nodeids).difference(absent)))
         self._votes = {node.nodeid: node.votes for node in config.nodes}
         self._wait_for_all = wait_for_all
+        self._initial_expected = max(self.rules.initial_expected_votes(tracked), tracked)
         self._device_votes = self.device is not None and self.device.kind is not DeviceKind.NONE
         self._healthy_state = self.state_after_start(self.nodeids, device_vote=self._device_votes)
 
@@ -90,7 +93,7 @@ class HealthyCluster:
 
         This ignores wait_for_all.
         """
-        state = self._new_state(self.nodeids[:1], self.rules.initial_expected_votes(0), device_vote)
+        state = self._new_state(self.nodeids[:1], self._initial_expected, device_vote)
         state.db.change(state.db.us, votes=votes)
         recalculate_quorum(state)
         return state.quorate
@@ -102,7 +105,7 @@ class HealthyCluster:
 
     def state_after_start(self, nodeids: tuple[int, ...], *, device_vote: bool) -> VotequorumState:
         """Return the state that each of the given nodes is in after they have all started together."""
-        state = self._new_state(nodeids, self.rules.initial_expected_votes(0), device_vote)
+        state = self._new_state(nodeids, self._initial_expected, device_vote)
         state.previous_members = nodeids[:1]
         state.wait_for_all_status = self.rules.wait_for_all and self._wait_for_all
         recalculate_quorum(state)

@@ -23,7 +23,7 @@ from collections.abc import Collection, Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from ..cluster import ClusterConfig, ConfigurationError, NodeConfig
+from ..cluster import ClusterConfig, ConfigurationError, NodeConfig, effective_rules
 from ..cluster.config import QUORUM_OPTIONS
 from ..cluster.corosync_conf import CorosyncConf
 from .descriptions import format_nodeids
@@ -71,10 +71,12 @@ class Plan:
         steps: The steps, in order. This is empty if there are no changes, or if all of the changed keys are
             in `not_checked`.
         not_checked: The changed keys that we don't know how to apply to a running cluster.
+        warnings: What the operator must know in addition to the steps.
     """
 
     steps: tuple[Step, ...]
     not_checked: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
 
     @property
     def keeps_quorum(self) -> bool:
@@ -140,14 +142,14 @@ class _Planner:
 
         # Work out what the running nodes will use after they reload the new file. Options that are only
         # read at startup keep their old values.
-        startup = {
-            option.name: getattr(self._old, option.name) for option in QUORUM_OPTIONS if option.at_start
-        }
-        self._reloaded = replace(self._new, **startup)
+        self._reloaded = _with_startup_options(self._new, self._old)
         self._current = self._old
         self._has_old_links = bool(self._links)
         self._has_new_file = False
         self._steps: list[Step] = []
+        self._tracked = _total_votes(self._old) if _tracks(self._old) else 0
+        """The expected votes that the nodes have stored, or 0. Neither a reload nor a restart lowers them."""
+        self._tracking_file = f"{effective_settings(new)['system.state_dir']!s}/ev_tracking"
 
     def plan(self) -> Plan:
         if reason := self._reason_for_full_stop():
@@ -165,7 +167,9 @@ class _Planner:
             self._change_links()
         self._replace_nodes()
         self._finish(starts_device=device_changes and self._new.device is not None)
-        return Plan(tuple(self._steps), not_checked=tuple(self._keys(None)))
+        if self._expects_too_many_votes() and not self._steps[-1].is_quorate:
+            return self._full_stop(f"running nodes would keep expecting {self._tracked} votes")
+        return Plan(tuple(self._steps), tuple(self._keys(None)), tuple(self._warnings()))
 
     def _keys(self, method: Method | None) -> list[str]:
         return [key for key in self._changed_keys if method_for(key) is method]
@@ -192,18 +196,41 @@ class _Planner:
         """Return a plan that restarts the whole cluster. This works for any kind of change."""
         stop = "stop corosync on all nodes"
         if self._old.device is not None:
-            stop += ", along with corosync-qdevice"
-        start = "install the new file and start corosync on all nodes"
-        if self._new.device is not None:
-            start += ", followed by corosync-qdevice"
-        steps = (Step(f"{stop}: {reason}", NO_QUORUM), Step(start, _tolerated(self._new, wait_for_all=True)))
-        return Plan(steps)
+            stop += f", along with {_device_program(self._old)}"
+        steps = [Step(f"{stop}: {reason}", NO_QUORUM)]
+        if _tracks(self._old) and _tracks(self._new) and _total_votes(self._old) != _total_votes(self._new):
+            text = f"delete {self._tracking_file} on all nodes: it holds the old expected votes"
+            steps.append(Step(text, NO_QUORUM))
+        start = f"install the new file and start corosync on all nodes{_followed_by_device(self._new)}"
+        steps.append(Step(start, _tolerated(self._new, wait_for_all=True)))
+        return Plan(tuple(steps))
+
+    def _warnings(self) -> Iterator[str]:
+        if self._expects_too_many_votes():
+            yield (
+                f"corosync will keep expecting {self._tracked} votes instead of {_total_votes(self._new)}, "
+                "because of expected_votes_tracking or allow_downscale; to correct that, stop corosync on "
+                f"all nodes, delete {self._tracking_file} on each, and start them again"
+            )
+        has_custom_device = self._new.device is not None and device_kind(self._new) is None
+        stops_nodes = self._restart_keys() or not all(map(self._stays, self._old.nodeids))
+        if has_custom_device and stops_nodes and not self._keys(Method.RESTART_DEVICE):
+            yield (
+                "the plan assumes that the quorum device keeps voting when a node stops; with a Lease, first "
+                "stop the device on that node, and wait until another node holds the lease and votes"
+            )
+
+    def _expects_too_many_votes(self) -> bool:
+        return self._tracked > _total_votes(self._new)
 
     def _add_step(self, text: str, *, absent: Collection[int] = (), device_runs: bool = True) -> None:
-        self._steps.append(Step(text, _tolerated(self._current, absent, device_runs=device_runs)))
+        if self._tracked:
+            self._tracked = max(self._tracked, _total_votes(self._current, absent))
+        survives = _tolerated(self._current, absent, device_runs=device_runs, tracked=self._tracked)
+        self._steps.append(Step(text, survives))
 
     def _stop_device(self) -> None:
-        self._add_step("stop corosync-qdevice on all nodes", device_runs=False)
+        self._add_step(f"stop {_device_program(self._old)} on all nodes", device_runs=False)
         self._current = replace(self._current, device=None)
         self._set_nodes(self._current.nodes)
         self._add_reload("all nodes")
@@ -243,8 +270,16 @@ class _Planner:
                 continue
             self._set_nodes([*self._current.nodes, node])
             self._add_reload(f"all nodes, including node {node.nodeid}", absent=[node.nodeid])
-            self._add_step(f"start corosync on node {node.nodeid}")
+            self._start_node(node.nodeid)
         return blocked
+
+    def _start_node(self, nodeid: int) -> None:
+        """Add a step that starts a node. Raise `ConfigurationError` if the node would reject its file."""
+        # Unlike the running nodes, this one uses the new file's startup options.
+        rules = effective_rules(_with_startup_options(self._current, self._new))
+        if rules.expected_votes_tracking:
+            self._tracked = max(self._tracked, _total_votes(self._current))
+        self._add_step(f"start corosync on node {nodeid}{_followed_by_device(self._current)}")
 
     def _remove_node(self, nodeid: int) -> None:
         text = f"stop corosync on node {nodeid}"
@@ -312,10 +347,15 @@ class _Planner:
             self._add_reload("all nodes", device_runs=not starts_device)
         if restart_keys:
             self._rolling_restart(restart_keys)
+        needs_reload = starts_device and not self._has_new_file
+        if self._expects_too_many_votes() and not _tracks(self._new):
+            # The restarted nodes no longer read the stored value, but they have adopted it from their peers.
+            self._tracked = 0
+            needs_reload = True
+        if needs_reload:
+            self._add_reload("all nodes", device_runs=not starts_device)
         if starts_device:
-            if not self._has_new_file:
-                self._add_reload("all nodes", device_runs=False)
-            self._add_step("start corosync-qdevice on all nodes")
+            self._add_step(f"start {_device_program(self._new)} on all nodes")
 
     def _restart_keys(self) -> list[str]:
         keys = [key for key in self._keys(Method.ROLLING_RESTART) if key != _WAIT_FOR_ALL]
@@ -327,13 +367,42 @@ class _Planner:
 
     def _rolling_restart(self, keys: Sequence[str]) -> None:
         text = (
-            "restart corosync on one node at a time, waiting for each to rejoin: "
-            f"changes to {', '.join(keys)} only take effect at startup"
+            f"restart corosync on one node at a time{_followed_by_device(self._current)}, "
+            f"waiting for each to rejoin: changes to {', '.join(keys)} only take effect at startup"
         )
         representatives = [members[0] for members in HealthyCluster(self._current).node_classes()]
-        worst = min(_tolerated(self._current, [nodeid]) for nodeid in representatives)
+        worst = min(_tolerated(self._current, [nodeid], tracked=self._tracked) for nodeid in representatives)
         self._steps.append(Step(text, worst))
         self._current = self._new
+
+
+def _with_startup_options(config: ClusterConfig, source: ClusterConfig) -> ClusterConfig:
+    """Return `config`, but take the options that corosync only reads at startup from `source`."""
+    startup = {option.name: getattr(source, option.name) for option in QUORUM_OPTIONS if option.at_start}
+    return replace(config, **startup)
+
+
+def _device_program(config: ClusterConfig) -> str:
+    if config.device is not None and config.device.model == "net":
+        return "corosync-qdevice"
+    return "the quorum device"
+
+
+def _followed_by_device(config: ClusterConfig) -> str:
+    """Return the ending for a step that starts corosync. A node counts only the vote of its own device."""
+    if config.device is None:
+        return ""
+    return f", followed by {_device_program(config)}"
+
+
+def _tracks(config: ClusterConfig) -> bool:
+    return effective_rules(config).expected_votes_tracking
+
+
+def _total_votes(config: ClusterConfig, absent: Collection[int] = ()) -> int:
+    """Return the votes of the running nodes and the device."""
+    node_votes = sum(node.votes for node in config.nodes if node.nodeid not in absent)
+    return node_votes + (effective_rules(config).device_votes or 0)
 
 
 def _waits_for_all(config: ClusterConfig) -> bool:
@@ -348,12 +417,13 @@ def _tolerated(
     *,
     device_runs: bool = True,
     wait_for_all: bool = False,
+    tracked: int = 0,
 ) -> int:
     """Return the number of further node failures that the cluster tolerates, or `NO_QUORUM`."""
     if set(config.nodeids).issubset(absent):
         return NO_QUORUM
     device = device_kind(config) if device_runs else DeviceKind.NONE
-    cluster = HealthyCluster(config, device, absent, wait_for_all=wait_for_all)
+    cluster = HealthyCluster(config, device, absent, wait_for_all=wait_for_all, tracked=tracked)
     return FailureAnalysis(cluster).tolerated()
 
 

@@ -28,7 +28,7 @@ def report_migration(old_file: Path, options: Options) -> int:
 
     plan = plan_migration(old.conf, new.conf)
     old_report, new_report = check_all([old, new], properties, options, find_remedies=False)
-    warnings = restart_warnings(old.conf, new.conf)
+    warnings = [*plan.warnings, *restart_warnings(old.conf, new.conf)]
     status, reason = _exit_status(plan, old_report, new_report, options.accepted)
     locked_out = sorted(set(new.conf.absent).difference(old.conf.absent))
     if locked_out and status != EXIT_PROBLEM:
