@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import json
+import re
 import signal
 import sys
 import time
@@ -153,6 +154,45 @@ def test_lock_stays_exclusive_with_flapping_link(start_cluster: StartCluster, tm
         assert (has_flag(1, InfoFlags.QUORATE), has_flag(3, InfoFlags.QUORATE)) == (True, True)
         holders = [node for node, _ in itertools.groupby(node for _, node in sorted(contenders.lines()))]
         assert holders in ([first, 3], [first, 4]), contenders.describe()
+
+
+@pytest.mark.thorough
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("size", [2, 3])
+def test_moving_lease_keeps_command_running(size: int, start_cluster: StartCluster, tmp_path: Path) -> None:
+    """Follows "Taking a node down" in docs/quorum-devices.md, for a standby that holds the lease."""
+    device = Device(model="lease", votes=None, timeout=5000, sync_timeout=8000)
+    config = Config(nodes=tuple(map(Node, range(1, size + 1))), device=device, totem={"token": 3000})
+    nodes = start_cluster(config)
+    store = tmp_path / "lease"
+    store.mkdir()
+
+    def lease_holder(node: int) -> int | None:
+        status = votequorum_ipc(nodes[node], "qdevice", "status").stdout
+        found = re.search(r"Last vote: +yes.*\nReason: +node (\d) holds the lease", status)
+        return int(found[1]) if found else None
+
+    with lock_cluster(nodes, tmp_path, STOP_WITHIN) as contenders:
+        holder = contenders.holder()
+        standby, *others = (node for node in nodes.nodes if node != holder)
+        devices = {}
+        for node in (standby, holder, *others):
+            argv = [sys.executable, "-c", LEASE_DEVICE, str(store)]
+            devices[node] = nodes[node].host.start(argv, tmp_path / f"device{node}.log")
+            assert eventually(partial(lease_holder, node)) == standby
+
+        contenders.runs[standby].signal(signal.SIGTERM)
+        devices[standby].signal(signal.SIGTERM)
+        for node in (holder, *others):
+            eventually(lambda node=node: lease_holder(node) not in (None, standby), within=120)
+        nodes[standby].stop()
+        nodes.wait_agreed()
+
+        assert quorate(nodes[holder])
+        # This many lines take longer than the lock lasts without a renewal.
+        enough = len(contenders.lines()) + 1500
+        eventually(lambda: len(contenders.lines()) > enough, within=120, otherwise=contenders.describe)
+        assert " stops: " not in contenders.log_of(holder)
 
 
 def quorate(node: Daemon) -> bool:

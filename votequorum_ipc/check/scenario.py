@@ -168,7 +168,12 @@ def depends_on_message_order(config: ClusterConfig, story: Story) -> bool:
 
 
 def occurs_in_usual_order(config: ClusterConfig, story: Story) -> bool:
-    """Return whether the scenario occurs if the nodes send their state in corosync's usual order."""
+    """Return whether the scenario occurs if the nodes send their state in corosync's usual order.
+
+    The order matters if some nodes leave and others join in the same membership change, because each node
+    reevaluates quorum after every message. A node whose own message comes first briefly sees only itself.
+    The search lets any node go first, as vqsim does. See `usually_speaks_first` for what real nodes do.
+    """
     cluster = Cluster(config)
     for step in story:
         cluster = next(_possible_results(cluster, step))

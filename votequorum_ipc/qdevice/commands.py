@@ -39,7 +39,9 @@ class Command:
         """Run the command. The timeout is capped at half of `view.time_left`.
 
         On timeout or cancellation, every process that the command started is terminated. If the command exits
-        on its own, daemons that it started in new sessions keep running.
+        on its own, its background jobs are terminated, but daemons that it started in new sessions keep
+        running. If /proc is missing or seccomp denies `prctl`, processes outside the command's process group
+        may survive in either case.
 
         If the command succeeded but the event loop was blocked until well past the timeout, the result may be
         stale. In that case, the command is run again.

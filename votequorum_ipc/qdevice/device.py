@@ -106,6 +106,9 @@ class QuorumDevice:
     The device logs a warning if the configured votes let two partitions be quorate even though it votes for
     only one of them.
 
+    The check for corosync-qdevice misses one that starts later or runs only on other nodes. It needs
+    corosync's statistics, so it is skipped on corosync 2.x, or if `address` names only the votequorum socket.
+
     Args:
         name: The device's name, 1 to 254 bytes. It must be the same on all nodes, because corosync supports
             one name per cluster. If two processes on one node use the same name, corosync doesn't notice, and

@@ -97,7 +97,8 @@ class Lease:
     The device only votes in the lease holder's partition. If the holder stops renewing the lease, another
     node takes over after a timeout (the `silence` argument). The device starts voting in that node's
     partition once the old votes have expired, which takes `View.vote_life` seconds. A takeover therefore
-    takes `silence + vote_life` seconds, or 10 + 42 with the defaults, plus a few polling intervals.
+    takes `silence + vote_life` seconds, or 10 + 42 with the defaults, plus a few polling intervals. This
+    also applies if the holder shuts down cleanly; see "Taking a node down" in docs/quorum-devices.md.
 
     A partition that would have at most half of all configured votes with the device gets neither the lease
     nor the vote, unless the device has `master_wins` or an operator has lowered the expected votes. Some
