@@ -228,6 +228,19 @@ async def test_mcast_does_not_wait_for_join_event(cause, size):
             assert [await next_message(cpg) for _ in messages] == messages
 
 
+async def test_small_socket_buffer_does_not_delay_mcast():
+    """With Linux's default `wmem_max`, a socket can't carry the request that checks the send queue."""
+    with fail_after(DEADLINE):
+        async with (
+            simulated_cluster(2, transport="socket", latency=Latency(seed=1)) as cluster,
+            Cpg.initialize(address=cluster.address(1)) as cpg,
+        ):
+            cpg.connection._transport.max_request_size = 425_952
+            await cpg.join("group")
+            await cpg.mcast(bytes(2000))
+            assert cpg.next_event_nowait() is None
+
+
 def send_until_blocked(cpg, size):
     """Return how many messages `mcast` has accepted. Twice corosync's send queue is enough."""
     limit = 8_000_000 // size
@@ -240,7 +253,8 @@ def send_until_blocked(cpg, size):
 
 
 @pytest.mark.slow
-def test_new_member_does_not_overflow_send_queue(start_cluster):
+@pytest.mark.parametrize(("count", "size"), [(1, 500_000), (6, 200_000)])
+def test_new_member_does_not_overflow_send_queue(start_cluster, count, size):
     """corosync doesn't throttle a connection that is opened while its send queue is nearly full."""
     cluster = start_cluster(Config(nodes=(Node(1), Node(2)), totem=SLOW_TOTEM))
     with cluster[1].host.namespace(), contextlib.ExitStack() as handles:
@@ -249,11 +263,14 @@ def test_new_member_does_not_overflow_send_queue(start_cluster):
         old.next_event(timeout=DEADLINE)
         with cluster[2].frozen():  # Without the token, the queue can't drain.
             sent_by_old = send_until_blocked(old, 100_000)
-            new = handles.enter_context(blocking.Cpg.initialize())
-            new.join("new", timeout=DEADLINE)
-            send_until_blocked(new, 500_000)
-        new.mcast(bytes(500_000), timeout=DEADLINE)
-        new.finalize(timeout=DEADLINE)
+            newcomers = [handles.enter_context(blocking.Cpg.initialize()) for _ in range(count)]
+            for number, new in enumerate(newcomers):
+                new.join(f"new {number}", timeout=DEADLINE)
+            for new in newcomers:
+                send_until_blocked(new, size)
+        for new in newcomers:
+            new.mcast(bytes(size), timeout=DEADLINE)
+            new.finalize(timeout=DEADLINE)
         for _ in range(sent_by_old):
             assert isinstance(old.next_event(timeout=DEADLINE), CpgMessage)
 

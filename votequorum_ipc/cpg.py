@@ -84,8 +84,12 @@ nothing until its token and consensus timeouts have expired. That takes 66 s if 
 _MARKER_DELAY: Final = 0.25
 """How long `finalize` waits for pending messages before it checks whether they were dropped, in seconds."""
 
-_MAX_UNCHECKED_BYTES: Final = wire.MAX_MSG_SIZE // 4
-"""How much a new member sends before it checks corosync's send queue; see `_avoid_overflow`."""
+_BYTES_BEFORE_CHECK: Final = 1024
+"""How much a new member sends before it checks corosync's send queue; see `_avoid_overflow`. The rest of a
+nearly full queue must hold this much from every new member."""
+
+_BYTES_BETWEEN_CHECKS: Final = wire.MAX_MSG_SIZE // 4
+"""How much a new member sends after a check has found space."""
 
 _DROPPED: Final = "corosync dropped at least one earlier message, probably because its send queue was full"
 
@@ -143,6 +147,7 @@ class Cpg(Handle[CpgEvent]):
         """Tracks the unfragmented messages. corosync acknowledges fragments, so they need no tracking."""
         self._has_flow_control = False
         self._unchecked_bytes = 0
+        self._has_found_space = False
         self._partial_messages: dict[CpgAddress, bytearray] = {}
         connection._on_raw_event = self._observe
 
@@ -456,13 +461,21 @@ class Cpg(Handle[CpgEvent]):
         which updates the flow control of every connection.
         """
         self._unchecked_bytes += size
-        if self._unchecked_bytes <= _MAX_UNCHECKED_BYTES:
+        if self._unchecked_bytes <= self._max_unchecked_bytes():
             return
         if not self._connection.has_news() and await self._send_queue_has_space():
+            self._has_found_space = True
             self._unchecked_bytes = size
             return
         await self._connection.wait_for_news()
         self._has_flow_control = True
+
+    def _max_unchecked_bytes(self) -> int:
+        # If `net.core.wmem_max` is too low for the check, it fails even if the queue is empty.
+        can_check = self._connection._transport.max_request_size >= wire.MAX_MSG_SIZE
+        if can_check and not self._has_found_space:
+            return _BYTES_BEFORE_CHECK
+        return _BYTES_BETWEEN_CHECKS
 
     async def _send_queue_has_space(self) -> bool:
         """Return whether a quarter of corosync's send queue is free, which fits the largest request.
