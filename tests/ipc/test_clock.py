@@ -13,6 +13,9 @@ from harness.config import Config
 from harness.daemon import Daemon, one_node
 from harness.waiting import eventually_async
 from votequorum_ipc import Votequorum, watch_quorum
+from votequorum_ipc._runtime.backend import steady_time
+from votequorum_ipc.qdevice import QuorumDevice
+from votequorum_ipc.testing import DeviceConfig, simulated_cluster
 
 
 async def test_wall_clock_jumps_are_ignored(daemon: Daemon, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -43,3 +46,32 @@ async def test_watcher_works_after_49_days_of_uptime(
             # corosync updates its statistics every 1.5 seconds.
             await eventually_async(lambda: time.monotonic() + ahead > moment + 2)
             assert (await watcher.current()).state
+
+
+class SystemClock(trio.abc.Clock):
+    """trio's default clock, as a later release might write it."""
+
+    __module__ = "trio._core._clock"
+
+    def start_clock(self) -> None:
+        pass
+
+    def current_time(self) -> float:
+        return time.perf_counter() + 50_000
+
+    def deadline_to_sleep_time(self, deadline: float) -> float:
+        return deadline - self.current_time()
+
+
+def test_trio_clock_without_offset_attribute() -> None:
+    async def main() -> None:
+        assert time.monotonic() <= steady_time() <= time.monotonic()
+        async with (
+            simulated_cluster(2, device=DeviceConfig(votes=1)) as cluster,
+            QuorumDevice("d", address=cluster.address(1)) as device,
+            watch_quorum(cluster.address(1), patience=None) as watcher,
+        ):
+            await device.cast(True, await device.next_view())
+            assert (await watcher.current()).info.total_votes == 3
+
+    trio.run(main, clock=SystemClock())

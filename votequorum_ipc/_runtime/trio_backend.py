@@ -17,12 +17,10 @@ else:
     trio = BorrowedModule("trio")
 
 
-def random_clock_offset() -> float:
-    """Return the offset of trio's default clock, whose class is not public, or 0 for any other clock."""
-    clock: Any = trio.lowlevel.current_clock()
-    if type(clock).__name__ == "SystemClock" and type(clock).__module__.startswith("trio."):
-        return float(clock.offset)
-    return 0.0
+def has_default_clock() -> bool:
+    """Return whether trio runs on its default clock, whose class is not public."""
+    clock_type = type(trio.lowlevel.current_clock())
+    return clock_type.__module__.startswith("trio.") and clock_type.__name__ != "MockClock"
 
 
 class _Edges:
