@@ -15,7 +15,7 @@ import pytest
 
 from harness import leftovers
 from harness.host import ROOT
-from harness.waiting import eventually
+from harness.waiting import DEADLINE, eventually
 from votequorum_ipc import TrackFlags
 from votequorum_ipc.blocking import Quorum, Votequorum
 from votequorum_ipc.cluster import Cluster
@@ -217,3 +217,24 @@ def test_interrupted_call_does_not_corrupt_the_next_call(receives, monkeypatch):
             cluster.address(1)
         monkeypatch.undo()
         assert cluster.address(2) == right
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("cleanup", ["pass", "atexit.register(stack.close)"], ids=["none", "atexit"])
+def test_python_exits_with_open_cluster(cleanup: str) -> None:
+    """The cluster still works in exit handlers, and leaves no files behind."""
+    program = (
+        "import atexit, contextlib, os\n"
+        "from votequorum_ipc.blocking import Quorum\n"
+        "from votequorum_ipc.testing import simulated_cluster_in_thread\n"
+        "stack = contextlib.ExitStack()\n"
+        f"{cleanup}\n"
+        "atexit.register(lambda: print(os.getpid(), quorum.getquorate()))\n"
+        "cluster = stack.enter_context(simulated_cluster_in_thread())\n"
+        "quorum = Quorum.initialize(address=cluster.address(1))\n"
+    )
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=DEADLINE)
+    assert (done.returncode, done.stderr) == (0, "")
+    pid, is_quorate = done.stdout.split()
+    assert is_quorate == "True"
+    assert leftovers.connections(int(pid)) == []

@@ -11,7 +11,7 @@ an error, it sends a reply with the call id None. That reply completes whichever
 
 from __future__ import annotations
 
-import concurrent.futures
+import atexit
 import contextlib
 import functools
 import itertools
@@ -21,11 +21,13 @@ import socket
 import subprocess
 import sys
 import threading
+import weakref
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Concatenate, Final, ParamSpec, Unpack
 
 import trio
 
+from .._runtime.forking import call_in_child
 from ..cluster import Cluster, ClusterConfig
 from .cluster import ClusterOptions, SimulatedCluster, simulated_cluster
 
@@ -42,6 +44,11 @@ _MAX_MESSAGE_SIZE: Final = 1 << 20
 
 _START_OR_STOP: Final = ""
 """The placeholder that we send instead of a method name when we start or stop the cluster."""
+
+_thread_cleanups: Final = weakref.WeakSet[contextlib.ExitStack]()
+"""For each cluster that runs in a thread of this process, the stack that stops it."""
+
+call_in_child(_thread_cleanups.clear)
 
 
 def _forwarded(
@@ -142,10 +149,21 @@ def simulated_cluster_in_thread(
         ConfigurationError: If corosync would reject this configuration at startup.
     """
     local, remote = _socketpair()
-    with concurrent.futures.ThreadPoolExecutor(1, "simulated-cluster") as executor:
-        executor.submit(serve_proxy, remote)
-        with _open_proxy(local, nodes, keep_time, options) as cluster:
-            yield cluster
+    # Python waits for any other kind of thread before it runs the `atexit` handlers.
+    thread = threading.Thread(target=serve_proxy, args=[remote], name="simulated-cluster", daemon=True)
+    with contextlib.ExitStack() as cleanup:
+        thread.start()
+        cleanup.callback(thread.join)
+        cluster = cleanup.enter_context(_open_proxy(local, nodes, keep_time, options))
+        _thread_cleanups.add(cleanup)
+        yield cluster
+
+
+@atexit.register
+def _stop_threads() -> None:
+    """Stop the clusters that are still open, while their threads can still run and remove their files."""
+    for cleanup in list(_thread_cleanups):
+        cleanup.close()
 
 
 @contextlib.contextmanager
