@@ -47,6 +47,25 @@ def test_proxy_can_inject_faults(open_cluster):
         assert not quorate(cluster, 1)
 
 
+@pytest.mark.parametrize("keep_time", [False, True])
+@pytest.mark.parametrize("detection_delay", [False, True])
+async def test_restarted_node_is_alone_at_first(autojump_clock, detection_delay, keep_time):
+    async with (
+        simulated_cluster(3, detection_delay=detection_delay) as cluster,
+        trio.open_nursery() as nursery,
+    ):
+        if keep_time:
+            nursery.start_soon(cluster.keep_time)
+            await wait_all_tasks_blocked()
+        cluster.kill(3)
+        cluster.up(3)
+        votequorum = await cluster.connect(3)
+        assert (await votequorum.getinfo()).total_votes == (1 if detection_delay and keep_time else 3)
+        await cluster.settled()
+        assert (await votequorum.getinfo()).total_votes == 3
+        nursery.cancel_scope.cancel()
+
+
 def test_reform_event_for_killed_node_is_ignored():
     with simulated_cluster_in_thread(nodes=3) as cluster:
         cluster.kill(1)

@@ -105,6 +105,8 @@ class Cluster:
         self._leaving: dict[int, int] = {}
         # Maps each paused node to the time at which it was paused.
         self._paused: dict[int, int] = {}
+        # Maps each node that has just started to the time at which its links come up.
+        self._joining: dict[int, int] = {}
         self._packet_count = 0
         self._connection_count = 0
         self._outputs: Outputs = []
@@ -160,6 +162,13 @@ class Cluster:
             ConfigurationError: If `reload` has installed a configuration that corosync would reject at
                 startup.
         """
+        return self._up(nodeids, link_delay=0)
+
+    def _up_alone(self, *nodeids: int) -> Outputs:
+        """Like `up`, but each node stays in a ring of its own until its links have come up."""
+        return self._up(nodeids, self._detector.link_delay)
+
+    def _up(self, nodeids: Collection[int], link_delay: int) -> Outputs:
         self._check_ids(nodeids)
         # Deriving the rules takes time linear in the cluster size, so we only do it once per configuration.
         if self._startup_rules.config is not self.config and set(nodeids) - self.nodes.keys():
@@ -169,6 +178,8 @@ class Cluster:
         for nodeid in sorted(set(nodeids) - self._nodes.keys()):
             self._start(nodeid)
             self._form_ring((nodeid,))
+            if link_delay:
+                self._joining[nodeid] = self._clock.now + link_delay
         self._update_rings()
         return self._take_outputs()
 
@@ -335,8 +346,8 @@ class Cluster:
 
     @property
     def is_settled(self) -> bool:
-        """True if no multicast, shutdown or failure detection is pending. Timers may still be running."""
-        if self._leaving or self._next_detection() != inf:
+        """True if no multicast, start, shutdown or failure detection is pending. Timers may be running."""
+        if self._leaving or self._joining or self._next_detection() != inf:
             return False
         return not any(membership.in_flight and not membership.stalled for membership in self._memberships())
 
@@ -352,7 +363,7 @@ class Cluster:
         self._clock.now = end
 
     def _next_instant(self) -> float:
-        instants = [self._next_detection(), *self._leaving.values()]
+        instants = [self._next_detection(), *self._leaving.values(), *self._joining.values()]
         for membership in self._memberships():
             instants.append(membership.next_due())
         for deadline, _, _ in self._timers():
@@ -369,7 +380,7 @@ class Cluster:
     def _step(self, instant: float) -> None:
         """Advance the clock to `instant`, and process the highest-priority kind of event that is due.
 
-        Deliveries come first, followed by shutdowns, timers, and finally failure detection.
+        Deliveries come first, followed by shutdowns, timers, and finally membership changes.
         """
         self._clock.now = int(instant)
         arriving = [membership for membership in self._memberships() if membership.next_due() <= instant]
@@ -392,6 +403,7 @@ class Cluster:
             self._settle(self._membership[nodeid])
             return
 
+        self._joining = {nodeid: due for nodeid, due in self._joining.items() if due > instant}
         self._update_rings()
 
     def _timers(self) -> list[tuple[int, int, Timer]]:
@@ -461,6 +473,7 @@ class Cluster:
         self._close_connections(nodeid)
         self._leaving.pop(nodeid, None)
         self._paused.pop(nodeid, None)
+        self._joining.pop(nodeid, None)
         self._detector.cancel(nodeid)
         self._membership.pop(nodeid).forget(nodeid)
         del self._nodes[nodeid]
@@ -513,9 +526,13 @@ class Cluster:
     def _reachable_groups(self) -> list[tuple[int, ...]]:
         """Return the groups of running nodes that can reach each other."""
         groups: dict[int, list[int]] = {}
+        alone = []
         for nodeid in sorted(self._nodes.keys() - self._paused.keys()):
-            groups.setdefault(self._segment[nodeid], []).append(nodeid)
-        return sorted(tuple(group) for group in groups.values())
+            if nodeid in self._joining:
+                alone.append([nodeid])
+            else:
+                groups.setdefault(self._segment[nodeid], []).append(nodeid)
+        return sorted(tuple(group) for group in [*groups.values(), *alone])
 
     def _current_members(self, membership: Membership) -> tuple[int, ...]:
         """Return the members that have neither stopped nor moved to another ring."""

@@ -22,9 +22,11 @@ from .totem import totem_settings
 
 
 class FailureDetector:
-    """The token and consensus timers of all nodes. Both timeouts are zero until `configure` is called."""
+    """The token and consensus timers of all nodes. All durations are zero until `configure` is called."""
 
     def __init__(self, clock: Clock) -> None:
+        self.link_delay = 0
+        """How long the links of a node that has just started take to come up."""
         self._clock = clock
         self._token_timeout = 0
         self._consensus_timeout = 0
@@ -33,9 +35,14 @@ class FailureDetector:
 
     def configure(self, config: ClusterConfig) -> None:
         """Use the timeouts that corosync derives from `config`."""
-        settings = totem_settings(file_keys(config), len(config.nodes))
+        keys = file_keys(config)
+        settings = totem_settings(keys, len(config.nodes))
         self._token_timeout = settings["token"] * MILLISECOND
         self._consensus_timeout = settings["consensus"] * MILLISECOND
+        transport = keys.get("totem.transport")
+        if transport is None or transport.value == "knet":
+            # knet waits for `knet_pong_count` pongs, and by default that many pings take this long.
+            self.link_delay = self._token_timeout // 2
 
     @property
     def waiting(self) -> Iterable[int]:

@@ -145,6 +145,11 @@ class Engine:
         finally:
             self._synced_at = None
 
+    @property
+    def is_keeping_time(self) -> bool:
+        """Whether `keep_time` is running."""
+        return self._synced_at is not None
+
     def _next_deadline(self) -> float:
         deadlines = [alarm.deadline for alarm in self._alarms.values()]
         model_deadline = self.model.next_deadline()

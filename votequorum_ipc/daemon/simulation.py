@@ -96,6 +96,8 @@ class Simulation:
     def up(self, *nodeids: int, groups: Collection[Collection[int]] | None = None) -> None:
         """Start nodes. Nodes that are already up are ignored.
 
+        With `detection_delay`, while `keep_time` is running, a node is alone for half of the token timeout.
+
         Args:
             *nodeids: The nodes to start.
             groups: If given, `partition` the network into these groups first.
@@ -119,7 +121,11 @@ class Simulation:
                 self.partition(*groups)
 
             def start() -> Outputs:
-                outputs = self.model.up(*nodeids)
+                # If the clock stands still, a test relies on the nodes joining before this method returns.
+                if self._engine.is_keeping_time:
+                    outputs = self.model._up_alone(*nodeids)
+                else:
+                    outputs = self.model.up(*nodeids)
                 # Only add the nodes to `_served` after the model has started them. Otherwise, `_changed`
                 # would see that they aren't running and close their listeners.
                 self._served |= listeners
@@ -326,7 +332,7 @@ class Simulation:
         self._engine.advance(seconds)
 
     def settle(self) -> None:
-        """Advance virtual time until no multicast, shutdown or failure detection is pending."""
+        """Advance virtual time until no multicast, start, shutdown or failure detection is pending."""
         self._engine.apply(self.model.settle)
 
     async def keep_time(self) -> None:
@@ -334,7 +340,7 @@ class Simulation:
         await self._engine.keep_time()
 
     async def settled(self) -> None:
-        """Wait until no multicast, shutdown or failure detection is pending. `keep_time` must be running."""
+        """Like `settle`, but wait for the time to pass. `keep_time` must be running."""
         await self._engine.settled()
 
     async def happened(self) -> None:

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import functools
+from dataclasses import replace
 from typing import Final
 
 import trio
 from trio.testing import MockClock
 
-from votequorum_ipc.testing import simulated_cluster
+from votequorum_ipc.cluster.options import file_keys
+from votequorum_ipc.testing import ClusterConfig, simulated_cluster
+from votequorum_ipc.types import TypedValue, ValueType
 
 from .. import schedule
 from ..actors import told
@@ -38,13 +41,21 @@ def run_plan(chosen: Plan) -> Outcome:
         return schedule.run(functools.partial(_carry_out, chosen), chosen.seed)
 
 
+def _config(chosen: Plan) -> ClusterConfig:
+    """With udpu, a restarted node joins immediately, so each fault ends exactly when the plan says."""
+    config = ClusterConfig.of(3, token=round(chosen.token * 1000) - _TOKEN_COEFFICIENT)
+    keys = file_keys(config) | {"totem.transport": TypedValue(ValueType.STRING, "udpu")}
+    return replace(config, file_keys=keys)
+
+
 async def _carry_out(chosen: Plan, clock: MockClock) -> Outcome:
     lockstep = Lockstep(clock, chosen.seed)
     backend = BACKENDS[chosen.backend](lockstep)
-    token = round(chosen.token * 1000) - _TOKEN_COEFFICIENT
     with virtual_time(clock):
         async with (
-            simulated_cluster(3, token=token, transport=chosen.transport, detection_delay=True) as simulated,
+            simulated_cluster(
+                config=_config(chosen), transport=chosen.transport, detection_delay=True
+            ) as simulated,
             trio.open_nursery() as nursery,
         ):
             cluster = Cluster(simulated, lockstep)
