@@ -32,11 +32,9 @@ ENVIRONMENT = {
 }
 
 
-def block(page: str, language: str = "python") -> str:
-    """Return the first example in a guide."""
-    found = re.search(rf"```{language}\n(.*?)```", (HOWTO / f"{page}.md").read_text(), re.DOTALL)
-    assert found
-    return found[1]
+def block(page: str, language: str = "python", index: int = 0) -> str:
+    """Return an example from a guide."""
+    return re.findall(rf"```{language}\n(.*?)```", (HOWTO / f"{page}.md").read_text(), re.DOTALL)[index]
 
 
 def run(host: Host, *command: str) -> subprocess.CompletedProcess[str]:
@@ -145,6 +143,26 @@ def test_watch_example_reports_quorum_loss(served: Served) -> None:
         assert next(known) == "quorate, with nodes [1, 2, 3]\n"
         with served.split("1:1"):
             assert any(line.startswith("not quorate: 1 of 4 votes") for line in known)
+
+
+@pytest.mark.slow
+@pytest.mark.extended
+def test_service_only_stops_if_isolated(start_cluster) -> None:
+    """The timeouts are long enough for the watchers to report UNKNOWN in each failover."""
+    cluster = start_cluster(Config(nodes=(Node(1), Node(2), Node(3)), totem={"token": 2500}))
+    service = block("watch-quorum", index=1)
+    with running(cluster[1].host, service) as isolated, running(cluster[2].host, service) as survivor:
+        assert (next(isolated), next(survivor)) == ("started\n", "started\n")
+        cluster[3].kill()
+        cluster.wait_agreed()
+        cluster.start()
+        cluster.partition([1], [2, 3])
+        assert next(isolated) == "stopped\n"
+        cluster.heal()
+        assert next(isolated) == "started\n"
+        for output in (isolated, survivor):
+            os.set_blocking(output.fileno(), False)
+            assert not output.buffer.read()
 
 
 def test_script_without_corosync_exits_1(host: Host) -> None:

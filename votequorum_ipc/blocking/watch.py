@@ -82,8 +82,8 @@ class QuorumWatcher(Iterator[QuorumView]):
         If the thread has just called `current`, a first `next_view` waits for a change too. The first `for`
         loop starts immediately even then.
 
-        Any timeout works, including 0: repeated calls detect the same changes and failures as one long call.
-        A call can overrun its timeout by 50 ms, or by `patience` plus 0.2 s if corosync is hung or slow.
+        Repeated calls detect the same changes and failures as one long call, even with a timeout of 0. A call
+        can overrun its timeout; see "Watcher timeouts" in docs/reference/limits.md.
 
         Raises:
             Timeout: If nothing changes within `timeout` seconds.

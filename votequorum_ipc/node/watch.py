@@ -66,12 +66,8 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
 
     A daemon failure is reported as a view with the state UNKNOWN, not as an exception. Cancelling a call
     doesn't lose any changes or affect other callers. A loop that waits for the next view with a short timeout
-    detects the same failures as `async for`, within these bounds:
-
-    - A call overruns its timeout by at most 50 ms, or by `patience` plus 0.2 s if corosync is hung or slow.
-    - The loop learns of a fault up to three intervals between calls later. If an interval of more than 8 s
-      follows a shorter one, count from the end of the long one.
-    - A QUORATE view is at most 2.5 s old when it is returned, or `patience` if that is longer.
+    detects the same failures as `async for`, but a call can overrun its timeout. See "Watcher timeouts" in
+    docs/reference/limits.md for the bounds.
 
     If other tasks block the event loop, calls take longer, but corosync is not reported as hung.
     """

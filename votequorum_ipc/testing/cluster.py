@@ -145,8 +145,8 @@ async def simulated_cluster(
             default the simulation delivers them immediately. If you set `latency`, nothing arrives until you
             let virtual time pass by calling `advance`, `settle` or `keep_time`.
         detection_delay: By default, nodes detect failures immediately. If this is True, they notice a crash,
-            hang or partition only after the token and consensus timeouts, and keep reporting quorum until
-            then. In addition, a client that connects during a membership change sees the old quorum state.
+            hang or partition only after the token and consensus timeouts, and a watcher sees the states
+            of a real failover. See "Failure detection delay" in docs/simulator.md.
         **options: Fields of `ClusterConfig`, such as `two_node=True` or `device=DeviceConfig()`.
 
     Raises:

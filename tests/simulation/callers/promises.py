@@ -1,4 +1,4 @@
-"""The promises of docs/reliability.md and docs/run.md, checked against the record of a history.
+"""The promises of docs/reliability.md, docs/reference/limits.md and docs/run.md, checked against a history.
 
 The faults determine a list of `Expectation`s. They come from the plan and the documented bounds alone.
 
