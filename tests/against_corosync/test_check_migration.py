@@ -475,6 +475,8 @@ RESIZES = {
     "restart with device": (sized(2, "ffsplit"), sized(4, "ffsplit", wait_for_all=1)),
     "tracking with quorum": (sized(3, expected_votes_tracking=1), sized(5, expected_votes_tracking=1)),
     "tracking on one side": (sized(3), sized(4, expected_votes_tracking=1)),
+    "tracking on the small side": (sized(2, expected_votes_tracking=1), sized(4)),
+    "tracking from one node": (sized(1, allow_downscale=1), sized(2, allow_downscale=1)),
     "tracking and replacement": (sized(3), sized([1, 2, 4], allow_downscale=1)),
     "options for even sizes": (sized(2), sized(4, auto_tie_breaker=1, last_man_standing=1)),
 }

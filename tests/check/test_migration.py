@@ -220,6 +220,7 @@ HEAVY = conf(3).replace("nodeid: 2", "nodeid: 2\nquorum_votes: 3")
         (conf(3), udpu(conf(3)), [-1, 1]),
         (conf(4, TRACKING), conf(3, TRACKING), [0, 0]),
         (conf(3, TRACKING), conf(4, TRACKING), [1, 1]),
+        (conf(2, TRACKING), conf(4), [0, 1, 0, 1, 0]),
         (conf(1), conf(1, "wait_for_all: 1"), [0, -1]),
         (HEAVY, with_totem(HEAVY, "link_mode: rr"), [0, -1]),
     ],

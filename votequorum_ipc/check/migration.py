@@ -225,7 +225,9 @@ class _Planner:
 
     def _add_step(self, text: str, *, absent: Collection[int] = (), device_runs: bool = True) -> None:
         if self._tracked:
-            self._tracked = max(self._tracked, _total_votes(self._current, absent))
+            # Tracking only counts a node once it has joined, but new nodes without tracking expect it sooner.
+            unseen = absent if _tracks(self._new) else ()
+            self._tracked = max(self._tracked, _total_votes(self._current, unseen))
         survives = _tolerated(self._current, absent, device_runs=device_runs, tracked=self._tracked)
         self._steps.append(Step(text, survives))
 
