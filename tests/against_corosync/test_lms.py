@@ -75,15 +75,15 @@ class Lms:
 
 
 @pytest.fixture
-def start_lms(start_cluster: StartCluster) -> Iterator[Callable[[int], Lms]]:
+def start_lms(start_cluster: StartCluster) -> Iterator[Callable[..., Lms]]:
     require_program("corosync-qdevice", "corosync-qdevice")
     require_program("corosync-qnetd", "corosync-qnetd")
     started: list[Lms] = []
 
-    def start(count: int) -> Lms:
+    def start(count: int, **totem: int) -> Lms:
         device = Device(votes=None, options={"host": QNETD, "tls": "off", "algorithm": "lms"})
         nodes = tuple(Node(nodeid) for nodeid in range(1, count + 1))
-        lms = Lms(start_cluster(Config(nodes=nodes, device=device)))
+        lms = Lms(start_cluster(Config(nodes=nodes, device=device, totem=totem)))
         started.append(lms)
         for node in nodes:
             lms.start_device(node.nodeid)
@@ -129,3 +129,21 @@ def test_node_that_restarts_alone_is_refused(start_lms: Callable[[int], Lms]) ->
     lms.start_device(1)
     eventually(lambda: "another active partition exists" in lms.log.read_text(), otherwise=lms.log.read_text)
     lms.wait_for([(1,), (2,)], quorate={2})
+
+
+@pytest.mark.thorough
+def test_two_nodes_split_after_a_pause(start_lms: Callable[..., Lms]) -> None:
+    """This is why `check` states the assumption that no node is paused."""
+    # The device must reconnect to corosync-qnetd before its node has formed a new ring.
+    lms = start_lms(2, token=10_000)
+    lms.devices[1].signal(signal.SIGSTOP)
+    with lms.real[1].frozen():
+        lms.real.partition([1], [2])
+
+        def continues_alone() -> bool:
+            status = lms.real[2].status()
+            return status is not None and status.members == (2,) and status.quorate
+
+        eventually(continues_alone, within=90)
+        lms.devices[1].signal(signal.SIGCONT)
+    lms.wait_for([(1,), (2,)], quorate={1, 2})

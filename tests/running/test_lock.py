@@ -510,7 +510,7 @@ async def test_plain_takeover_blames_no_membership_change(virtual_time) -> None:
     ("model", "algorithm", "fenced", "warnings"),
     [
         ("net", "lms", False, 1),
-        ("net", "2nodelms", False, 1),
+        ("net", "2nodelms", False, 0),
         ("net", "lms", True, 0),
         ("net", "ffsplit", False, 0),
         ("custom", "lms", False, 0),
@@ -528,7 +528,7 @@ async def test_lms_warns_once_and_runs(virtual_time, caplog, model, algorithm, f
         cluster.kill(2)
         await _until_reason(permit, "this node holds the lock")
     assert len(caplog.messages) == warnings
-    assert all(f"with {algorithm}," in message and "ffsplit" in message for message in caplog.messages)
+    assert all("with lms," in message and "ffsplit" in message for message in caplog.messages)
 
 
 @pytest.mark.parametrize(

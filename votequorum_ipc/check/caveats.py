@@ -21,11 +21,12 @@ from .qdevice_keys import device_kind, uses_2nodelms
 from .scenario import Story, StoryStep, occurs_in_usual_order
 
 # ffsplit withdraws its vote from one partition before it gives it to another. The lms algorithms don't, so a
-# node that reconnects or resumes at the wrong moment might get a second vote.
-_LMS_ASSUMPTION: Final = (
-    "no node is paused, and that corosync-qnetd is reachable from all running nodes or from none; "
-    "ffsplit is safer"
-)
+# node that reconnects at the wrong moment might get a second vote. With lms, resuming from a pause is enough.
+_REACHABLE: Final = "corosync-qnetd is reachable from all running nodes or from none"
+_QNETD_ASSUMPTIONS: Final = {
+    DeviceKind.LMS: f"no node is paused, and that {_REACHABLE}; ffsplit is safer",
+    DeviceKind.EXCLUSIVE: _REACHABLE,  # 2nodelms
+}
 
 
 def caveat(cluster: HealthyCluster, story: Story) -> str:
@@ -104,16 +105,15 @@ def device_assumption(
     if not needs_vote and not needs_exclusion:
         return ""
 
+    qnetd_assumption = _QNETD_ASSUMPTIONS.get(kind, "") if needs_exclusion else ""
     if kind is device_kind(config):
-        if needs_exclusion and kind in (DeviceKind.LMS, DeviceKind.EXCLUSIVE):
-            return _LMS_ASSUMPTION
-        return ""
+        return qnetd_assumption
     if kind is DeviceKind.NONE:
         return "the quorum device never votes"
     if cluster.device.is_qnetd:
         assumption = f"the quorum device votes like corosync-qnetd with {kind}"
-        if needs_exclusion and kind is DeviceKind.LMS:
-            assumption += f", that {_LMS_ASSUMPTION}"
+        if qnetd_assumption:
+            assumption += f", that {qnetd_assumption}"
         return assumption
     duties = []
     if needs_vote:

@@ -68,11 +68,10 @@ def device_warning(keys: Mapping[str, Value]) -> str:
 
     This isn't an `unsafe_reason`, because people choose lms so that their service runs on the last node.
     """
-    algorithm = keys.get(_ALGORITHM)
-    if keys.get(MODEL) != "net" or algorithm not in ("lms", "2nodelms"):
+    if keys.get(MODEL) != "net" or keys.get(_ALGORITHM) != "lms":
         return ""
     return (
-        f"with {algorithm!s}, corosync-qnetd can vote for two partitions, and two nodes then hold the lock; "
+        "with lms, corosync-qnetd can vote for two partitions, and two nodes then hold the lock; "
         "set 'algorithm: ffsplit' and 'votes: 1' for the quorum device in corosync.conf"
     )
 
