@@ -15,6 +15,7 @@ from votequorum_ipc.testing import simulated_cluster_in_thread
 
 PAGE = (ROOT / "docs" / "howto" / "fuzz-cluster-faults.md").read_text()
 NAIVE, FIX, ORACLE, ASYNCIO = re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)
+WITHOUT_WAIT = re.sub(r"hold_off = .*", "hold_off = 0", FIX)
 SHOWN_FAILURE, _ = re.findall(r"```console\n\$ .*?\n(.*?)```", PAGE, re.DOTALL)
 
 
@@ -62,6 +63,22 @@ def test_example_has_two_leaders_unless_new_leader_waits():
     without_hold_off = FIX.replace("> hold_off", "> 0")
     assert leaders_under(NAIVE + without_hold_off, majority_restarts) == {1, 2}
     assert leaders_under(NAIVE + FIX, majority_restarts) == {1}
+
+
+def test_pinned_schedule_needs_wait():
+    [pinned] = re.findall(r"```python no-run\n(.*?)@settings", PAGE, re.DOTALL)
+    program = load(NAIVE + WITHOUT_WAIT + pinned)
+    with pytest.raises(AssertionError):
+        program["test_at_most_one_leader"].hypothesis.inner_test(program["MAJORITY_RESTARTS"])
+
+
+@pytest.mark.thorough
+def test_search_finds_missing_wait():
+    without_shrinking = seeded(NAIVE).replace("max_examples=", "phases=[Phase.generate], max_examples=")
+    program = load("from hypothesis import Phase\n" + without_shrinking + WITHOUT_WAIT)
+    with pytest.raises(AssertionError) as failure:
+        program["test_at_most_one_leader"]()
+    assert "Happening('up'" in "\n".join(failure.value.__notes__)
 
 
 @pytest.mark.thorough

@@ -2,14 +2,13 @@
 
 We generate arbitrary combinations of options, and discard those that corosync would reject. A schedule is a
 sequence of events. Each event is a `Happening` object, which names a method to call on the cluster. An event
-does nothing if it is impossible in the current state, so hypothesis can drop any event when it shrinks a
-schedule.
+does nothing if it is impossible in the current state, so a schedule remains valid if you remove events.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any
 
 from hypothesis import strategies as st
 
@@ -24,12 +23,8 @@ from ..cluster import (
 from ..cluster.config import MAX_UINT32, PROVIDER, QUORUM_OPTIONS, Option
 from ..errors import Library
 from ..types import ValueType
-
-_DURATIONS: Final = [0.5, 5.0, 10.0, 30.0]
-"""The amounts, in seconds, by which an "advance" event can move the clock.
-
-Some of these durations are shorter than corosync's default timeouts, and some are longer.
-"""
+from .combinators import independent
+from .schedules import schedules
 
 
 @dataclass(frozen=True)
@@ -61,6 +56,9 @@ class Happening:
             if self.name != "reform":
                 raise
             return []
+
+    def _repr_pretty_(self, printer: Any, cycle: bool) -> None:
+        printer.text(f"Happening({self.name!r}, {self.arguments!r})")
 
 
 def starts(config: ClusterConfig) -> bool:
@@ -104,26 +102,21 @@ def happenings(
 ) -> st.SearchStrategy[tuple[Happening, ...]]:
     """Generate fault schedules: node crashes and restarts, partitions, and the passage of time.
 
+    A schedule is meant for a cluster whose nodes are all up. Its faults start, last and end, and can overlap.
+    Some may still be active when the schedule ends. Each "advance" is a multiple of 0.5 seconds, up to 300,
+    and these durations lie on both sides of the timeouts in `config`.
+
     Args:
-        config: The cluster's configuration, which supplies the node ids.
+        config: The cluster's configuration, which supplies the node ids and the timeouts.
         most: The maximum number of events in a schedule.
         daemon_faults: Also generate events that make a daemon hang, return `TryAgain` or deny access, and
             events that undo those faults.
     """
-    nodes = st.sampled_from(config.nodeids)
+    return independent(_happenings(config, most, daemon_faults), reject_repeats=True)
 
-    def events(names: list[str], *arguments: st.SearchStrategy[Any]) -> st.SearchStrategy[Happening]:
-        return st.builds(Happening, st.sampled_from(names), st.tuples(*arguments))
 
-    groups = st.sets(nodes).map(sorted).map(tuple)
-    kinds = [
-        # "up" is listed twice, so that the nodes don't spend most of their time down.
-        events(["up", "up", "kill", "leave", "reform"], nodes),
-        events(["partition"], groups),
-        events(["heal"]),
-        events(["advance"], st.sampled_from(_DURATIONS)),
-    ]
-    if daemon_faults:
-        kinds.append(events(["pause", "resume"], nodes))
-        kinds.append(events(["set_busy", "deny_access"], nodes, st.booleans()))
-    return st.lists(st.one_of(kinds), max_size=most).map(tuple)
+@st.composite
+def _happenings(
+    draw: st.DrawFn, config: ClusterConfig, most: int, daemon_faults: bool
+) -> tuple[Happening, ...]:
+    return tuple(Happening(*event) for event in draw(schedules(config, most, daemon_faults)))

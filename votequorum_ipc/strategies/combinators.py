@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final, TypeVar
 
-from hypothesis import HealthCheck, settings
+from hypothesis import HealthCheck, assume, settings
 from hypothesis import strategies as st
 
 T = TypeVar("T")
@@ -46,7 +46,7 @@ def as_tuples(lists: st.SearchStrategy[list[Any]]) -> st.SearchStrategy[tuple[An
 
 
 @st.composite
-def independent(draw: st.DrawFn, cases: st.SearchStrategy[T]) -> T:
+def independent(draw: st.DrawFn, cases: st.SearchStrategy[T], *, reject_repeats: bool = False) -> T:
     """Generate each case from scratch, and at full size from the start.
 
     Two habits of hypothesis pay off for cheap tests, but would waste most of the processes that we start:
@@ -55,6 +55,9 @@ def independent(draw: st.DrawFn, cases: st.SearchStrategy[T]) -> T:
       a filter has discarded a value, so we begin by discarding one.
     - For its first 50 cases, it picks the first value at random and takes the simplest choice for all others,
       so that each of them would be our simplest case. It stops doing so when a few of them are rejected.
+
+    hypothesis can still copy a case by changing only the discarded value, which repeats the case. That is
+    frequent if cases consist of few values, and `reject_repeats` prevents it.
 
     If a release of hypothesis has other habits, it only takes longer to find a bug.
     """
@@ -68,4 +71,6 @@ def independent(draw: st.DrawFn, cases: st.SearchStrategy[T]) -> T:
         return len(nonces) > 1 and not (is_warm_up and skips_warm_up)
 
     draw(_NONCES.filter(accept))
+    if reject_repeats and any(nonces[0]):
+        assume(nonces[0] != nonces[1])
     return draw(cases)

@@ -1,0 +1,252 @@
+"""Generate fault schedules from episodes: faults that start, last and end.
+
+Independent events rarely add up to a fault, a recovery and a second fault, which is what many bugs need. So
+we draw a few episodes, and translate them into the events that have an effect. Most episodes have a second
+fault that overlaps the first, on the same nodes, on their neighbors or on all other nodes. Each schedule has
+a victim that many of its episodes hit, and uses only some kinds of fault, so that faults also repeat.
+
+Each part of an episode shrinks to nothing: its faults, its durations and its recovery. That is how hypothesis
+removes the needless events of a counterexample.
+"""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+from typing import Any, Final
+
+from hypothesis import strategies as st
+
+from ..cluster import ClusterConfig
+from ..cluster.options import file_keys
+from ..cluster.totem import totem_settings
+from .combinators import weighted
+
+Event = tuple[str, tuple[Any, ...]]
+"""The name and the arguments of a `Happening`."""
+
+Nodes = tuple[int, ...]
+
+# The relative frequencies of an episode's first and second fault. "restart" is a crash after which the node
+# starts immediately. Like "reform", it has no duration, so it can only overlap a fault that came first.
+_FIRST_FAULTS: Final = {
+    "pause": 4,
+    "partition": 7,
+    "kill": 4,
+    "leave": 1,
+    "set_busy": 3,
+    "deny_access": 3,
+    "reform": 1,
+}
+_SECOND_FAULTS: Final = {
+    "pause": 2,
+    "partition": 6,
+    "kill": 2,
+    "leave": 1,
+    "restart": 7,
+    "set_busy": 1,
+    "deny_access": 1,
+    "reform": 1,
+}
+_DAEMON_FAULTS: Final = ("pause", "set_busy", "deny_access")
+
+_KINDS_PER_SCHEDULE: Final = 4
+"""How many kinds a schedule draws from each table, with replacement."""
+
+_EVENTS_PER_EPISODE: Final = 6
+
+_MAX_EPISODES: Final = 30
+"""hypothesis limits the amount of data in one case."""
+
+_TICK: Final = 0.5
+"""All durations are multiples of this many seconds, so that a test can sample at this interval."""
+
+_MAX_DURATION: Final = 300.0
+
+_HEAL: Final[Event] = ("heal", ())
+
+
+@dataclass(frozen=True)
+class _Episode:
+    """One fault, or two that overlap. The fields are in chronological order, and times are in seconds."""
+
+    first: tuple[str, Nodes] | None
+    delay: float
+    second: tuple[str, Nodes] | None
+    duration: float
+    recovery: str
+    """Which of the active faults end: "none", "all", or only the "oldest" or the "newest"."""
+    rest: float
+
+
+class _Timeline:
+    """Translates episodes into events, and leaves out the events that would have no effect."""
+
+    def __init__(self, nodeids: Nodes) -> None:
+        self.events: list[Event] = []
+        self._nodeids = nodeids
+        self._sides: list[Nodes] = []
+        # The event that ends each active fault, oldest first.
+        self._recoveries: list[Event] = []
+
+    def add(self, episode: _Episode) -> None:
+        if episode.first is not None:
+            self._start(*episode.first)
+        if episode.second is not None:
+            self._advance(episode.delay)
+            self._start(*episode.second)
+        self._advance(episode.duration)
+        due = {
+            "none": [],
+            "all": self._recoveries.copy(),
+            "oldest": self._recoveries[:1],
+            "newest": self._recoveries[-1:],
+        }[episode.recovery]
+        if due:
+            self._recover(due)
+            self._advance(episode.rest)
+
+    def _start(self, kind: str, nodes: Nodes) -> None:
+        if kind == "partition":
+            self._partition(nodes)
+        elif kind == "restart":
+            self._start("kill", nodes)
+            self._recover([("up", (node,)) for node in nodes])
+        elif kind == "reform":
+            running = [node for node in nodes if self._is_running(node)]
+            if running:
+                self.events.append(("reform", (running[0],)))
+        else:
+            for node in nodes:
+                self._hit(kind, node)
+
+    def _partition(self, nodes: Nodes) -> None:
+        others = _without(self._nodeids, nodes)
+        if not others:
+            return
+        if _HEAL in self._recoveries and nodes not in self._sides:
+            self._recoveries.remove(_HEAL)  # A partition replaces the previous one.
+        self._sides = [nodes, others]
+        self._inject(("partition", (nodes,)), _HEAL)
+
+    def _hit(self, kind: str, node: int) -> None:
+        resume = ("resume", (node,))
+        if kind in ("kill", "leave"):
+            if resume in self._recoveries:
+                self._recoveries.remove(resume)
+            self._inject((kind, (node,)), ("up", (node,)))
+        elif kind in ("set_busy", "deny_access"):
+            self._inject((kind, (node, True)), (kind, (node, False)))
+        elif self._is_running(node):
+            self._inject(("pause", (node,)), resume)
+
+    def _inject(self, fault: Event, recovery: Event) -> None:
+        if recovery not in self._recoveries:
+            self.events.append(fault)
+            self._recoveries.append(recovery)
+
+    def _recover(self, recoveries: list[Event]) -> None:
+        for event in recoveries:
+            self._recoveries.remove(event)
+            self.events.append(event)
+
+    def _advance(self, seconds: float) -> None:
+        if seconds:
+            self.events.append(("advance", (seconds,)))
+
+    def _is_running(self, node: int) -> bool:
+        return ("up", (node,)) not in self._recoveries and ("resume", (node,)) not in self._recoveries
+
+
+def _without(nodes: Nodes, excluded: Nodes) -> Nodes:
+    return tuple(node for node in nodes if node not in excluded)
+
+
+def _durations(config: ClusterConfig) -> list[float]:
+    """Return durations on both sides of the cluster's timeouts, in ascending order."""
+    totem = totem_settings(file_keys(config), len(config.nodes))
+    token = totem["token"] / 1000
+    detection = token + totem["consensus"] / 1000
+    durations = [0.0, _TICK, token / 2, (token + detection) / 2]
+    # An application has timeouts of its own, which start when corosync has noticed the fault.
+    durations += [detection + delay for delay in (1, 4, 8, 16, 16, 24, 24, 50)]
+    if config.device is not None:
+        durations.append(detection + config.device.timeout / 1000 + 1)
+        durations.append(detection + config.device.sync_timeout / 1000 + 1)
+    if config.last_man_standing:
+        durations.append(detection + config.last_man_standing_window / 1000 + 1)
+    return sorted(math.ceil(min(seconds, _MAX_DURATION) / _TICK) * _TICK for seconds in durations)
+
+
+def _node_groups(nodeids: Nodes, victim: int) -> st.SearchStrategy[Nodes]:
+    """Generate the nodes that an episode's first fault hits."""
+    return weighted((3, st.just((victim,))), (2, _minorities(nodeids)))
+
+
+@st.composite
+def _minorities(draw: st.DrawFn, nodeids: Nodes) -> Nodes:
+    """Generate groups of up to half of the nodes, rounded up."""
+    draws = math.ceil(len(nodeids) / 2)
+    return tuple(sorted({draw(st.sampled_from(nodeids)) for _ in range(draws)}))
+
+
+def _related_groups(nodeids: Nodes, nodes: Nodes, first: str | None, second: str) -> list[Nodes]:
+    """Return the groups that a second fault can hit, if the first one has hit `nodes`."""
+    others = _without(nodeids, nodes) or nodes
+    neighbors = tuple(sorted(nodeids[(nodeids.index(node) + 1) % len(nodeids)] for node in nodes))
+    if first == second == "partition":
+        return [neighbors]  # The other two groups would repeat the partition.
+    if first in ("set_busy", "deny_access"):
+        return [nodes, nodes, nodes, nodes, neighbors, others]  # The other nodes don't notice these faults.
+    return [nodes, neighbors, neighbors, others, others, others]
+
+
+@st.composite
+def _episodes(
+    draw: st.DrawFn,
+    first_kinds: list[str],
+    second_kinds: list[str],
+    nodeids: Nodes,
+    victim: int,
+    durations: list[float],
+) -> _Episode:
+    # Either fault can be absent, so that hypothesis can drop the one that doesn't matter.
+    first_kind = draw(st.sampled_from([None, *first_kinds * 5]))
+    nodes = draw(_node_groups(nodeids, victim))
+    first = (first_kind, nodes) if first_kind else None
+    second = None
+    delay = 0.0
+    if kind := draw(st.sampled_from([None, *second_kinds])):
+        second = (kind, draw(st.sampled_from(_related_groups(nodeids, nodes, first_kind, kind))))
+        # Faults often have a common cause.
+        delay = draw(st.sampled_from([0.0] * (len(durations) // 2) + durations))
+    duration = draw(st.sampled_from(durations))
+    recovery = draw(st.sampled_from(["none"] + ["all"] * 8 + ["oldest", "newest"] * 2))
+    rest = draw(st.sampled_from(durations))
+    return _Episode(first, delay, second, duration, recovery, rest)
+
+
+def _draw_kinds(draw: st.DrawFn, weights: dict[str, int], daemon_faults: bool) -> list[str]:
+    kinds = []
+    for kind, weight in weights.items():
+        if daemon_faults or kind not in _DAEMON_FAULTS:
+            kinds += [kind] * weight
+    return [draw(st.sampled_from(kinds)) for _ in range(_KINDS_PER_SCHEDULE)]
+
+
+@st.composite
+def schedules(draw: st.DrawFn, config: ClusterConfig, most: int, daemon_faults: bool) -> list[Event]:
+    """Generate the events of a schedule. The arguments are those of `happenings`."""
+    nodeids = tuple(sorted(config.nodeids))
+    # The lowest node is often special, as the leader or the tie breaker.
+    victim = draw(st.sampled_from(nodeids[:1] * len(nodeids) + nodeids))
+    first_kinds = _draw_kinds(draw, _FIRST_FAULTS, daemon_faults)
+    second_kinds = _draw_kinds(draw, _SECOND_FAULTS, daemon_faults)
+    episodes = _episodes(first_kinds, second_kinds, nodeids, victim, _durations(config))
+    optional_episodes = weighted((1, st.none()), (19, episodes))
+
+    timeline = _Timeline(nodeids)
+    for _ in range(min(math.ceil(most / _EVENTS_PER_EPISODE), _MAX_EPISODES)):
+        if episode := draw(optional_episodes):
+            timeline.add(episode)
+    return timeline.events[:most]
