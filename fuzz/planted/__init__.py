@@ -1,6 +1,8 @@
-"""C programs with planted bugs, to check that the recipes in docs/howto/fuzz-your-own.md really find bugs.
+"""Programs with planted bugs, to check that the manual's fuzzing recipes really find bugs.
 
-Each set of programs is a directory with client.c, server.c and bugs.toml. For each program, bugs.toml lists
+The `applications` package has the programs that run under cluster faults. The others are written in C.
+
+Each set of C programs is a directory with client.c, server.c and bugs.toml. For each program, bugs.toml lists
 its libraries, its arguments and the names of its bugs. An argument enables one bug at a time, or none if it
 is "none".
 
@@ -22,7 +24,7 @@ from typing import Any, Final
 from hypothesis import given, seed, settings
 from hypothesis import strategies as st
 
-ROLES: Final = ("client", "server")
+ROLES: Final = ("client", "server", "application")
 NO_BUG: Final = "none"
 
 DIRECTORY: Final = Path(__file__).parent

@@ -1,17 +1,19 @@
 """`python -m fuzz.planted`: measure how reliably and how quickly fuzzing finds the planted bugs.
 
-This runs the recipes from docs/howto/fuzz-your-own.md. A C client always connects to corosync's standard
-socket address, so run this in a new network namespace, as `make planted-bugs` does.
+This runs the recipes from docs/howto/fuzz-your-own.md and fuzz-cluster-faults.md. A C client always connects
+to corosync's standard socket address, so run this in a new network namespace, as `make planted-bugs` does.
 """
 
 from __future__ import annotations
 
+import functools
 import itertools
 import os
 import statistics
 import sys
 import tempfile
 import time
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -24,10 +26,11 @@ from votequorum_ipc.fuzzing.engine import EngineCase, current_case
 from votequorum_ipc.ring.files import SHM_DIRECTORY
 
 from . import DIRECTORY, NO_BUG, ROLES, Program, passes, seeded
+from .applications import APPLICATIONS
 
 TRANSPORTS: Final = ("shm", "socket")
 
-MIN_DETECTION_RATE: Final = 0.8
+MIN_DETECTION_RATES: Final = {"client": 0.8, "server": 0.8, "application": 0.9}
 
 
 class _Stop(BaseException):
@@ -97,9 +100,34 @@ class Run:
             self.cpu_seconds = _cpu_seconds() - self._cpu_start
 
 
-def run_once(program: Program, recipe: dict[str, Any], seed: int, run: Run) -> None:
+@dataclass(frozen=True)
+class Subject:
+    """A program with one of its bugs, or with none."""
+
+    program: str
+    bug: str
+    transport: str
+    load_recipe: Callable[[str], dict[str, Any]]
+    """Takes the name of the bug to enable."""
+
+
+def subjects(directory: Path, role: str, transports: list[str]) -> Iterator[Subject]:
+    """Yield a set's subjects of one role. A C program's executable exists until the iteration ends."""
+    if role == "application":
+        for application in APPLICATIONS.get(directory.name, []):
+            for bug in (application.name, NO_BUG):
+                yield Subject(application.name, bug, "shm", application.load_recipe)
+        return
+    program = Program.load(directory, role)
+    with tempfile.TemporaryDirectory(prefix="fuzz-planted-") as build_directory:
+        executable = program.build(Path(build_directory))
+        for bug, transport in itertools.product([*program.bugs, NO_BUG], transports):
+            yield Subject(role, bug, transport, functools.partial(program.load_recipe, executable, transport))
+
+
+def run_once(role: str, recipe: dict[str, Any], seed: int, run: Run) -> None:
     """Run a recipe with the given seed, and record the result in `run`."""
-    check = recipe[f"check_{program.role}"]
+    check = recipe[f"check_{role}"]
 
     def measured_check(*arguments: Any, **options: Any) -> Any:
         run.before_case(arguments[-1])
@@ -111,9 +139,9 @@ def run_once(program: Program, recipe: dict[str, Any], seed: int, run: Run) -> N
         finally:
             run.after_case()
 
-    recipe[f"check_{program.role}"] = measured_check
+    recipe[f"check_{role}"] = measured_check
     try:
-        seeded(recipe, program.role, seed)()
+        seeded(recipe, role, seed)()
     except _Stop:
         runs.forget()
     except (AssertionError, Flaky) as error:
@@ -165,6 +193,7 @@ def leftover_files() -> list[Path]:
 @click.option("--bug", "bugs", multiple=True, help=f"Only this bug. '{NO_BUG}' is the correct program.")
 @click.option("--transport", "transports", multiple=True, type=click.Choice(TRANSPORTS), default=["shm"])
 @click.option("--seeds", type=click.IntRange(1), default=3, show_default=True, help="Runs per bug.")
+@click.option("--correct-seeds", type=click.IntRange(1), help="Runs per correct program. [default: --seeds]")
 @click.option("--limit", type=click.FloatRange(0), default=60, show_default=True, help="Seconds per run.")
 @click.option("--cpu-time", is_flag=True, help="Apply the limit to CPU time, for a busy machine.")
 @click.option("--shrink/--no-shrink", default=True, help="Shrink failures, or stop at the first one.")
@@ -175,6 +204,7 @@ def main(
     bugs: list[str],
     transports: list[str],
     seeds: int,
+    correct_seeds: int | None,
     limit: float,
     cpu_time: bool,
     shrink: bool,
@@ -186,45 +216,46 @@ def main(
     are used. The figures are medians, up to the first failure. A failure only counts if the correct program
     passes the same case.
 
-    The exit status is 1 if less than 80% of a set's runs find their bug within the limit, if a correct
-    program fails, or if files are left behind in /dev/shm.
+    The exit status is 1 if too few of a set's runs find their bug within the limit (80% for C programs, 90%
+    for applications), if a correct program fails, or if files are left behind in /dev/shm.
     """
     click.echo("| set | program | bug | transport | found | cases | seconds | CPU seconds |")
     click.echo("|---|---|---|---|---|--:|--:|--:|")
     problems = []
-    summaries = []
-    for directory in sets or sorted(path.parent for path in DIRECTORY.glob("*/bugs.toml")):
+    # The results of the runs with a bug, by set and by the detection rate that they must reach.
+    goals: dict[tuple[str, float], list[Run]] = {}
+    directories = sets or sorted(path.parent for path in DIRECTORY.glob("*/bugs.toml"))
+    for directory, role in itertools.product(directories, roles):
         buggy: list[Run] = []
-        for role in roles:
-            program = Program.load(directory, role)
-            selected = [bug for bug in [*program.bugs, NO_BUG] if not bugs or bug in bugs]
-            with tempfile.TemporaryDirectory(prefix="fuzz-planted-") as build_directory:
-                executable = program.build(Path(build_directory))
-                for bug, transport in itertools.product(selected, transports):
-                    names = [directory.name, role, bug, transport]
-                    results = []
-                    for seed in range(seeds):
-                        recipe = program.load_recipe(executable, transport, bug)
-                        run = Run(limit, shrink, cpu_time)
-                        run_once(program, recipe, seed, run)
-                        correct = program.load_recipe(executable, transport, NO_BUG)
-                        run.is_false_positive = run.found and (
-                            bug == NO_BUG or not passes(correct, role, run.first_failure)
-                        )
-                        results.append(run)
-                        click.echo(f"{' '.join(names)}, seed {seed}: {describe(run)}", err=True)
-                        if run.found and (verbose or run.is_false_positive):
-                            click.echo(run.report, err=True)
-                    click.echo(table_row(names, results))
-                    if bug != NO_BUG:
-                        buggy += results
-                    if any(run.is_false_positive for run in results):
-                        problems.append(f"a correct program failed: {' '.join(names)}")
-        found = sum(run.in_time for run in buggy)
-        summaries.append(f"{directory.name}: {found} of {len(buggy)} runs found their bug within {limit:g} s")
-        if found < MIN_DETECTION_RATE * len(buggy):
-            problems.append(f"goal not met: {directory.name}")
-    click.echo("\n".join(["", *summaries]))
+        for subject in subjects(directory, role, transports):
+            if bugs and subject.bug not in bugs:
+                continue
+            names = [directory.name, subject.program, subject.bug, subject.transport]
+            count = correct_seeds if correct_seeds and subject.bug == NO_BUG else seeds
+            results = []
+            for seed in range(count):
+                run = Run(limit, shrink, cpu_time)
+                run_once(role, subject.load_recipe(subject.bug), seed, run)
+                run.is_false_positive = run.found and (
+                    subject.bug == NO_BUG or not passes(subject.load_recipe(NO_BUG), role, run.first_failure)
+                )
+                results.append(run)
+                click.echo(f"{' '.join(names)}, seed {seed}: {describe(run)}", err=True)
+                if run.found and (verbose or run.is_false_positive):
+                    click.echo(run.report, err=True)
+            click.echo(table_row(names, results))
+            if subject.bug != NO_BUG:
+                buggy += results
+            if any(run.is_false_positive for run in results):
+                problems.append(f"a correct program failed: {' '.join(names)}")
+        if buggy:
+            click.echo(table_row([directory.name, role, "all bugs", ""], buggy))
+        goals.setdefault((directory.name, MIN_DETECTION_RATES[role]), []).extend(buggy)
+    problems += [
+        f"goal of {rate:.0%} not met: {name}"
+        for (name, rate), results in goals.items()
+        if sum(run.in_time for run in results) < rate * len(results)
+    ]
     problems += [f"file left behind: {path}" for path in leftover_files()]
     if problems:
         sys.exit("\n".join(problems))

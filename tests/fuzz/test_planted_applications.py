@@ -2,6 +2,7 @@
 
 import pytest
 
+from fuzz import planted
 from fuzz.planted.applications import APPLICATIONS, Application
 from votequorum_ipc.strategies import Happening
 
@@ -25,6 +26,15 @@ WITNESSES = {
     "same-size": [("partition", (1, 2)), ("advance", 15), ("partition", (1, 3))],
     "suspicious-forever": [("pause", 1), ("advance", 10), ("resume", 1)],
 }
+
+
+def test_recipe_runs_application() -> None:
+    [application] = [each for each in APPLICATIONS["tuning"] if each.name == "same-members"]
+    schedule = [Happening("reform", (1,))]
+    recipe = application.load_recipe(application.name)
+    assert recipe["CONFIG"] is application.config
+    assert not planted.passes(recipe, "application", schedule)
+    assert planted.passes(application.load_recipe(planted.NO_BUG), "application", schedule)
 
 
 @pytest.mark.thorough

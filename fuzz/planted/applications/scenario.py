@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import copy
+import functools
+import re
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 import trio
 from trio.testing import MockClock
@@ -14,6 +16,10 @@ from votequorum_ipc.cluster import ClusterConfig
 from votequorum_ipc.cluster.messages import NodeFlags
 from votequorum_ipc.strategies import Happening
 from votequorum_ipc.testing import SimulatedCluster, simulated_cluster
+
+from .. import DIRECTORY, NO_BUG
+
+_PAGE: Final = DIRECTORY.parents[1] / "docs" / "howto" / "fuzz-cluster-faults.md"
 
 _SAMPLE_INTERVAL: Final = 0.5
 
@@ -105,6 +111,20 @@ class Application:
     @property
     def name(self) -> str:
         return self.main.__name__.replace("_", "-")
+
+    def load_recipe(self, bug: str) -> dict[str, Any]:
+        """Like `Program.load_recipe`. The guide's strategy and settings apply to our cluster and check."""
+        source = re.findall(r"```python\n(.*?)```", _PAGE.read_text(), re.DOTALL)[0]
+        namespace: dict[str, Any] = {"CONFIG": self.config}
+        exec(re.sub(r"\nCONFIG = .*", "", source), namespace)
+
+        def inner_test(schedule: Sequence[Happening]) -> None:
+            namespace["check_application"](schedule)
+
+        namespace["check_application"] = functools.partial(self.check, has_bug=bug != NO_BUG)
+        namespace["test_application"] = namespace["test_at_most_one_leader"]
+        namespace["test_application"].hypothesis.inner_test = inner_test
+        return namespace
 
     def check(self, schedule: Sequence[Happening], *, has_bug: bool) -> None:
         """Raise `AssertionError` if the schedule breaks the invariant."""
