@@ -288,11 +288,17 @@ def _enter(pid: int) -> None:
     libc = ctypes.CDLL(None, use_errno=True)
     kinds = {"net": CLONE_NEWNET, "mnt": _CLONE_NEWNS}
     opened = {kind: os.open(f"/proc/{pid}/ns/{kind}", os.O_RDONLY) for kind in kinds}
+    root = os.open(f"/proc/{pid}/root", os.O_RDONLY)
     for kind, descriptor in opened.items():
         here = os.path.samestat(os.fstat(descriptor), Path(f"/proc/self/ns/{kind}").stat())
         if not here and libc.setns(descriptor, kinds[kind]) != 0:
             raise OSError(ctypes.get_errno(), f"setns {kind} of {pid}")
         os.close(descriptor)
+    # Entering a mount namespace resets the root directory, which matters if the tests run in a chroot.
+    if not os.path.samestat(os.fstat(root), Path("/").stat()):
+        os.fchdir(root)
+        os.chroot(".")
+    os.close(root)
 
 
 def _import_everything() -> None:
