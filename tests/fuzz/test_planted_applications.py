@@ -7,7 +7,7 @@ from fuzz.planted.applications import APPLICATIONS, Application
 from votequorum_ipc.strategies import Happening
 
 WITNESSES = {
-    "first-term-only": [("kill", 1), ("advance", 30), ("pause", 2), ("kill", 3), ("up", 1, 3)],
+    "first-term-only": [("kill", 1), ("advance", 30), ("partition", (2,)), ("kill", 3), ("up", 1, 3)],
     "stale-members": [("kill", 1, 2), ("advance", 15), ("up", 2)],
     "ring-order": [("kill", 1), ("advance", 15), ("up", 1)],
     "half-is-enough": [("partition", (1, 2))],
