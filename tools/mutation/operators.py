@@ -36,7 +36,7 @@ _ARITHMETIC: Final[dict[type[ast.operator], type[ast.operator]]] = {
 }
 
 Change = Callable[[ast.AST], ast.AST]
-"""Takes a node of a fresh tree and returns its replacement."""
+"""Returns the replacement for a node, without modifying the node."""
 
 
 @dataclass(frozen=True)
@@ -48,8 +48,19 @@ class Mutant:
     line: int
     what: str
     """A description with the original and the mutated code."""
-    source: str
-    """The source code of the mutated module."""
+    original: str
+    """The source code of the unchanged module."""
+    position: int
+    """The index of the changed node, in the order of `_walk`."""
+    change: Change
+
+    @property
+    def source(self) -> str:
+        """The source code of the mutated module. It is built on demand, because that is slow."""
+        tree = ast.parse(self.original)
+        target, _ = list(_walk(tree))[self.position]
+        changed = _Replace(target, self.change(target)).visit(tree)
+        return ast.unparse(ast.fix_missing_locations(changed))
 
     @property
     def name(self) -> str:
@@ -63,17 +74,11 @@ def mutants(source: str) -> list[Mutant]:
     occurrences: Counter[tuple[str, str]] = Counter()
     for number, (node, where) in enumerate(_walk(ast.parse(source))):
         for change in _changes(node):
-            tree = ast.parse(source)
-            target = [each for each, _ in _walk(tree)][number]
-            before = _text(target)
-            replacement = change(target)
-            changed = _Replace(target, replacement).visit(tree)
-            text = ast.unparse(ast.fix_missing_locations(changed))
-            what = f"`{before}` becomes `{_text(replacement)}`"
+            what = f"`{_text(node)}` becomes `{_text(change(node))}`"
             occurrences[where, what] += 1
             if occurrences[where, what] > 1:
                 what += f", {occurrences[where, what]}"
-            found.append(Mutant(where, getattr(node, "lineno", 0), what, text))
+            found.append(Mutant(where, getattr(node, "lineno", 0), what, source, number, change))
     return sorted(found, key=lambda mutant: mutant.line)
 
 
