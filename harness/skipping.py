@@ -43,6 +43,14 @@ def require_real_root() -> None:
         pytest.skip("switching users and changing limits takes real root: run the tests as root")
 
 
+def require_user_namespaces() -> None:
+    """Skip the current test if the kernel refuses to create a user namespace, as it does in a chroot."""
+    if subprocess.run(["unshare", "--user", "true"], capture_output=True, check=False).returncode:
+        import pytest
+
+        pytest.skip("user namespaces are not available")
+
+
 def require_python_in_user_namespace() -> None:
     """Skip the current test if Python cannot run in a new user namespace.
 

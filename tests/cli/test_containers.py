@@ -11,6 +11,7 @@ import pytest
 
 from harness.config import Config
 from harness.daemon import Daemon
+from harness.skipping import require_user_namespaces
 from tests.conftest import StartDaemon
 
 from .command import COMMAND, ENVIRONMENT
@@ -64,6 +65,8 @@ LACKING: dict[str, tuple[list[str], str]] = {
 @pytest.mark.parametrize("lacking", LACKING)
 @pytest.mark.real_root
 def test_misconfigured_container_gets_helpful_error(shm_daemon: Daemon, lacking: str) -> None:
+    if lacking == "visible root":
+        require_user_namespaces()
     command, advice = LACKING[lacking]
     done = shm_daemon.run([*command, "status"], env=ENVIRONMENT)
     assert (done.returncode, done.stdout) == (1, "")
@@ -73,6 +76,7 @@ def test_misconfigured_container_gets_helpful_error(shm_daemon: Daemon, lacking:
 @pytest.mark.real_root
 def test_access_denied_error_shows_host_uid(shm_daemon: Daemon) -> None:
     """In a rootless container, the uid on the host differs from the uid inside."""
+    require_user_namespaces()
     done = shm_daemon.run([*POD, *ROOTLESS, "status", "--address", "@{service}"], env=ENVIRONMENT)
     assert f"denied access to uid {USER}, gid {USER} (uid 0, gid 0 inside this user namespace)" in done.stderr
 
@@ -102,6 +106,7 @@ def test_status_works_without_access_to_host_pids(daemon: Daemon, wrapper: Seque
 @pytest.mark.real_root
 def test_rootless_container_can_connect(start_daemon: StartDaemon, transport: str) -> None:
     """The container's uid on the host must be listed under uidgid."""
+    require_user_namespaces()
     daemon = start_daemon(Config(transport=transport, uids=(USER,)))  # type: ignore[arg-type]
     done = daemon.run([*POD, *ROOTLESS, "status", "--address", "@{service}"], env=ENVIRONMENT)
     assert (done.returncode, done.stderr) == (0, "")

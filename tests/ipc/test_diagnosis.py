@@ -13,7 +13,7 @@ import pytest
 import votequorum_ipc.ipc.diagnosis as diagnosis
 from harness.config import Config
 from harness.daemon import Daemon
-from harness.skipping import NOBODY
+from harness.skipping import NOBODY, require_user_namespaces
 from tests.cli.command import ENVIRONMENT
 from tests.conftest import StartDaemon
 from votequorum_ipc import Library
@@ -101,6 +101,7 @@ def test_dead_daemon_is_not_reported_as_a_shm_problem() -> None:
 @pytest.mark.real_root
 def test_access_error_shows_host_uid(daemon: Daemon) -> None:
     """In a user namespace, the error names the uid that the daemon sees."""
+    require_user_namespaces()
     said = connect_output(daemon, before=IN_A_USER_NAMESPACE, arguments=f"server_uids={{{NOBODY}}}")
     assert contains_all(said, "Access", "uid 65534, gid 65534", "uid 0, gid 0", "uid: 65534")
 
