@@ -168,7 +168,7 @@ def _create_watcher(
 async def observe_once(address: str | None, seconds: float, *, with_versions: bool = False) -> Overview:
     """Like `Observer.read`, for a command that has nothing to report without the status.
 
-    The quorum query may therefore use the whole timeout. The other reads get the time that is left.
+    The quorum query may therefore use the whole timeout. The other reads get at most the time that is left.
 
     Raises:
         InvalidParam: See `Observer`.
@@ -179,7 +179,7 @@ async def observe_once(address: str | None, seconds: float, *, with_versions: bo
         if view.reported is None and view.error is not None:
             return Overview(None, errors={"quorum": view.error}, view=view)
         remaining = max(deadline - current_time(), 0)
-        reading = _Reading(watcher.services, remaining)
+        reading = _Reading(watcher.services, min(_LINK_SHARE * seconds, remaining))
         return await reading.overview(view, view.configured, with_versions=with_versions)
 
 
