@@ -56,6 +56,9 @@ class Observer:
                 self._refusals.discard((event.name, node))
             case "set_busy" | "deny_access", (node, *_):
                 self._refusals.add((event.name, node))
+            case "resume", (node,):
+                # The daemon reports its old quorum state until it has noticed what happened in the meantime.
+                self._inquorate_since.pop(node, None)
 
         model = copy.deepcopy(self._cluster.model)
         model.settle()
