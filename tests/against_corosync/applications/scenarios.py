@@ -165,9 +165,18 @@ def reproduce(
 def differences(simulated: Outcome, real: Outcome) -> Iterator[str]:
     """Describe each timeline in which one side has a state that the other lacks, or has in another order."""
     for name, ours in simulated.timelines.items():
-        theirs = real.timelines[name]
+        theirs = _without_slow_resume(real.timelines[name])
         if not (_occurs_in(ours, theirs) and _occurs_in(theirs, ours)):
             yield f"{name}: simulated {_describe(ours)}; real {_describe(theirs)}"
+
+
+def _without_slow_resume(states: States) -> States:
+    """Remove a documented difference: after a pause, a real node stays UNKNOWN until its links are up."""
+    kept = states[:1]
+    for (previous, _), (state, duration) in itertools.pairwise(states):
+        if (previous, state) != ("Timeout", "BeingDecided"):
+            kept.append((state, duration))
+    return kept
 
 
 def _occurs_in(states: States, other: States) -> bool:
