@@ -3,7 +3,7 @@
 # make demo          show calls, events, a quorum device and a frame on a simulated cluster
 # make test          install what is needed, then lint, type-check and test every feature; about four minutes
 #                    As root, this installs corosync's Debian packages; INSTALL_PACKAGES=0 turns that off.
-# make test-all      the same, plus exhaustive sweeps and third-party integrations; about ten minutes
+# make test-all      the same, plus sweeps, third-party integrations and `make pages`; about ten minutes
 #                    As root, this also installs Prometheus, Redis, tshark and systemd.
 # make quick         test the clients and the protocol; needs no corosync; about 30 seconds
 # make lint          run ruff, mypy and import-linter
@@ -52,7 +52,7 @@ SAMPLE ?= 25
 SEED ?= 0
 # Tests wait for daemons more than they compute: six workers keep two CPUs busy.
 WORKERS ?= 6
-# lint and pages compute while the tests wait.
+# lint computes while the tests wait.
 MAKEFLAGS += --jobs=3
 # Otherwise, every process that a test starts would recompile every module.
 unexport PYTHONDONTWRITEBYTECODE
@@ -76,7 +76,7 @@ LOWEST_TESTS := tests/against_corosync/test_c_headers.py tests/ipc/test_connecti
 	pages man pictures lowest model-check soak system-calls staleness campaigns planted-bugs mutants compat \
 	dist deb pyz deps deps-minimal
 
-test: tests lint pages
+test: tests lint
 
 help:
 	@sed -e '/^$$/Q' -e 's/^# \{0,1\}//' Makefile

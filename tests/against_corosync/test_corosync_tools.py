@@ -155,6 +155,7 @@ async def compare_settled(real: Daemon, ours: Host, *commands: Argv) -> None:
         await trio.sleep(0.05)
 
 
+@pytest.mark.extended
 @each_transport
 @pytest.mark.parametrize(
     "config",

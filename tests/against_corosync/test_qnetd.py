@@ -59,6 +59,7 @@ def is_known_difference(
     return bool(votes) and any(votes < choice for choice in expected)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("steps", [QUICK_STEPS, pytest.param(400, marks=pytest.mark.thorough)])
 @pytest.mark.parametrize("tie_breaker", TIES)
 @pytest.mark.parametrize(

@@ -302,6 +302,7 @@ def test_warns_if_new_file_might_not_start(new, warning, status, tmp_path):
     assert result.exit_code == status
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("options", "warning"),
     [

@@ -321,6 +321,7 @@ def non_ascii_cluster() -> Iterator[str]:
         yield cluster.address(1)
 
 
+@pytest.mark.extended
 def test_closed_or_latin1_stdio_is_not_an_error(non_ascii_cluster: str) -> None:
     """Neither closed standard streams nor the output encoding change the exit status."""
     for redirected in (">&-", "2>&-", "<&- >&- 2>&-"):

@@ -422,6 +422,7 @@ def requests(service: str) -> st.SearchStrategy[bytes]:
     return st.one_of(header.flatmap(of_size), st.binary(min_size=1, max_size=600))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("service", "transport"),
     [("votequorum", "shm"), ("quorum", "socket"), ("cmap", "shm"), ("cfg", "socket")],

@@ -35,6 +35,7 @@ def leaders_under(program, steps):
     return trio.run(load(program)["run_schedule"], schedule, clock=MockClock(autojump_threshold=0))
 
 
+@pytest.mark.extended
 def test_hypothesis_finds_two_leaders():
     """The counterexample must shrink to a single pause."""
     with pytest.raises(AssertionError) as failure:

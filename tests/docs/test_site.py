@@ -65,6 +65,7 @@ def test_unpublished_security_findings_are_not_on_site() -> None:
     assert [page for page in pages if re.search(r"\]\([^)]*findings/", (ROOT / page).read_text())] == []
 
 
+@pytest.mark.extended
 def test_names_in_tables_are_searchable(tmp_path: Path) -> None:
     """The line breaks that we allow inside a name must not split it in the search index."""
     (tmp_path / "conf.py").write_text(

@@ -57,6 +57,7 @@ def test_maximum_length(nodes, most):
     assert all(len(schedule) <= most for schedule in sample(ClusterConfig.of(nodes), 3, most))
 
 
+@pytest.mark.extended
 def test_schedules_rarely_repeat():
     assert len(set(sample(THREE))) >= 45
 
@@ -91,6 +92,7 @@ def test_durations_surround_timeouts(token):
     assert all(seconds % 0.5 == 0 for seconds in durations)
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 def test_shrinks_to_fault_and_recovery():
     failures = []

@@ -263,6 +263,7 @@ with cluster(Config(nodes=three_nodes()), pathlib.Path(sys.argv[1])) as whole:
 """
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("victim", ["run", "keepers"])
 def test_nothing_leaks_if_test_process_is_killed(
     real_corosync: None, tmp_path: Path, victim: str, request: pytest.FixtureRequest

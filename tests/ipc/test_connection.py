@@ -218,6 +218,7 @@ async def test_idle_wait_uses_no_thread_or_timer(every_daemon: AnyDaemon, connec
     assert {path.name for path in Path("/proc/self/task").iterdir()} <= threads
 
 
+@pytest.mark.extended
 @all_backends()
 async def test_many_connections_leak_nothing(every_daemon: AnyDaemon) -> None:
     with assert_no_leaks():

@@ -108,6 +108,7 @@ async def main(address):
 """A program that makes its first calls with no file descriptors left, then retries with enough."""
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("loop", ["trio", "asyncio"])
 @pytest.mark.slow
 def test_client_recovers_from_running_out_of_fds(loop: str) -> None:

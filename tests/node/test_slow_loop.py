@@ -233,6 +233,7 @@ def test_cluster_status_keeps_its_progress(name):
     run_slowly(name, 0.7, program)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("turn", "is_stopped"), [(0.7, False), (1.5, True)])
 def test_work_stops_only_beyond_limit(name, turn, is_stopped, caplog):
     """If the function has to stop, the log must not blame only corosync."""

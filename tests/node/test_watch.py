@@ -365,6 +365,7 @@ async def test_watcher_notices_renamed_node(
             assert [member.name for member in view.members] == ["renamed"]
 
 
+@pytest.mark.extended
 async def test_state_is_consistent_while_qdevice_is_flapping(
     start_daemon: StartDaemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:

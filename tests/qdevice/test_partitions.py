@@ -199,6 +199,7 @@ async def test_unconditional_vote_causes_split_brain(
         assert await whole.go(20, long=0) == [(1,), (2,)]
 
 
+@pytest.mark.extended
 async def test_taking_over_the_lease_too_soon_causes_split_brain(
     mock_clock: trio.testing.MockClock,
 ) -> None:

@@ -128,6 +128,7 @@ keys = st.sampled_from(["name", "pid", "vote", "reason", "ring_id", "time"])
 records = st.dictionaries(keys, json_values).map(json.dumps)
 
 
+@pytest.mark.extended
 @given(text=st.binary() | (records | json_values.map(json.dumps)).map(str.encode))
 @settings(max_examples=20, suppress_health_check=[HealthCheck.function_scoped_fixture])
 def test_corrupt_vote_file_is_read_without_error(tmp_path: Path, text: bytes) -> None:

@@ -36,7 +36,7 @@ def find_python(cell: Cell, directory: Path, log: Path) -> str:
 
 
 def set_up(cell: Cell, checkout: Path, python: str, log: Path) -> None:
-    """Run `make demo`, and everything in `make test` except for pytest, as the cell's user."""
+    """Run `make demo`, and everything in `make test-all` except for pytest, as the cell's user."""
     if cell.user is User.ORDINARY:
         nobody = pwd.getpwnam("nobody")
         for path in [checkout, *checkout.rglob("*")]:

@@ -68,6 +68,7 @@ def test_watcher_does_not_report_stale_quorum(name):
     assert outcome.violation is None, "\n".join([outcome.violation, *outcome.trace])
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("timeout", [0, 0.1])
 @pytest.mark.parametrize("episodes", [DESERTION, HANG], ids=["desertion", "hang"])
 @pytest.mark.parametrize("backend", ["trio", "asyncio", "blocking"])
@@ -108,6 +109,7 @@ FALSE_ALARMS = {
 }
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", FALSE_ALARMS)
 def test_watcher_raises_no_false_alarm(name):
     """Each of these callers was once told that a healthy cluster had no known quorum."""
@@ -116,6 +118,7 @@ def test_watcher_raises_no_false_alarm(name):
     assert outcome.answers
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", range(6))
 def test_isolated_node_does_not_report_stale_quorum(seed):
     """The status of the old ring must not be combined with the healthy statistics of the new one."""
