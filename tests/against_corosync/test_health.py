@@ -193,6 +193,18 @@ def test_prediction_holds(
         assert all("losing its holder interrupts quorum" in line for line in lines)
 
 
+@pytest.mark.thorough
+def test_lms_keeps_vote_with_wait_for_all(start_cluster: StartCluster, tmp_path: Path) -> None:
+    """The votes don't show that node 2 has lost qnetd, so `health` must not promise anything."""
+    cluster = start_cluster(replace(configuration("lms", 2), quorum={"wait_for_all": 1}))
+    devices = Devices(cluster, "lms", [1, 2], tmp_path)
+    cluster[2].run(["ip", "route", "add", "unreachable", QNETD], check=True)
+    eventually(lambda: "Connect failed" in cluster[2].run(["corosync-qdevice-tool", "-s"]).stdout)
+    assert device_votes(cluster[2]) == {1: True, 2: True}
+    assert "if the quorum device" in health(cluster[2])
+    assert quorum_without(cluster, devices, 1) == [False]
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "version", [7, *[pytest.param(version, marks=pytest.mark.thorough) for version in (0, 8)]]

@@ -44,7 +44,7 @@ from ..types import (
     VotesChanged,
     parse_tie_breaker,
 )
-from .margin import margin
+from .margin import MARGIN_KEYS, margin
 from .nodelist import Nodelist
 
 _PROVIDER: Final = "quorum.provider"
@@ -52,7 +52,7 @@ _TIE_BREAKER: Final = "runtime.votequorum.atb_type"
 _TIE_BREAKER_NODE: Final = "quorum.auto_tie_breaker_node"
 _RELOADED: Final = "config.totemconfig_reload_in_progress"
 """This key is created by the first reload of corosync.conf."""
-STATUS_KEYS: Final = (_PROVIDER, _TIE_BREAKER, _TIE_BREAKER_NODE, _RELOADED)
+STATUS_KEYS: Final = (_PROVIDER, _TIE_BREAKER, _TIE_BREAKER_NODE, _RELOADED, *MARGIN_KEYS)
 """The cmap keys that we need to build a status, in addition to the node list."""
 
 _RING_STEP: Final = 4
@@ -259,7 +259,7 @@ class Announced:
         if own is None or own.node_id not in known or len(known) < len(infos):
             return None
         if InfoFlags.AUTO_TIE_BREAKER not in own.flags:
-            return margin(known, own.node_id)
+            return margin(known, own.node_id, keys=self.keys)
         tie_breaker = _tie_breaker(self.keys)
         if tie_breaker is None:
             return None
