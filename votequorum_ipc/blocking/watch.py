@@ -79,8 +79,8 @@ class QuorumWatcher(Iterator[QuorumView]):
     def next_view(self, *, timeout: float | None = None) -> QuorumView:
         """Return the next view. The first call returns immediately, and later calls wait for a change.
 
-        If the thread has just called `current`, a first `next_view` waits for a change too. The first `for`
-        loop starts immediately even then.
+        If the thread was the last to call `current`, a first `next_view` waits for a change too. The first
+        `for` loop starts immediately even then.
 
         Repeated calls detect the same changes and failures as one long call, even with a timeout of 0. A call
         can overrun its timeout; see "Watcher timeouts" in docs/reference/limits.md.

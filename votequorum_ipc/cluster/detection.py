@@ -41,8 +41,8 @@ class FailureDetector:
         self._consensus_timeout = settings["consensus"] * MILLISECOND
         transport = keys.get("totem.transport")
         if transport is None or transport.value == "knet":
-            # knet waits for `knet_pong_count` pongs, and by default that many pings take this long.
-            self.link_delay = self._token_timeout // 2
+            # By default, knet waits for two pongs, so a link needs at least one ping interval.
+            self.link_delay = self._token_timeout // 4
 
     @property
     def waiting(self) -> Iterable[int]:

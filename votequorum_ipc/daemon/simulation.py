@@ -96,7 +96,7 @@ class Simulation:
     def up(self, *nodeids: int, groups: Collection[Collection[int]] | None = None) -> None:
         """Start nodes. Nodes that are already up are ignored.
 
-        With `detection_delay`, while `keep_time` is running, a node is alone for half of the token timeout.
+        With `detection_delay`, while `keep_time` runs, a node is alone for a quarter of the token timeout.
 
         Args:
             *nodeids: The nodes to start.

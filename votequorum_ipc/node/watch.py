@@ -120,8 +120,8 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
     async def __anext__(self) -> QuorumView:
         """Return the next view. The first call returns immediately, and later calls wait for a change.
 
-        If the task has just called `current`, a first `anext` waits for a change too. The first `async for`
-        starts immediately even then.
+        If the task was the last to call `current`, a first `anext` waits for a change too. The first
+        `async for` starts immediately even then.
 
         Raises:
             Busy: If another task is already waiting for the next view.

@@ -33,8 +33,8 @@ BRIEF: Final = 2.0
 _STEP_TIME: Final = 30.0
 """Every step has had its full effect on the simulator after this many seconds."""
 
-_ACTION_TIME: Final = 1.0
-"""The seconds between two simulated actions. A real daemon takes about as long to stop."""
+_ACTION_TIME: Final = 0.2
+"""The seconds between two simulated actions, because a real daemon doesn't restart instantly."""
 
 Step = Sequence[Callable[[Any], None]]
 """Actions that inject or repair a fault. Each gets a `SimulatedCluster` or a `RealCluster`."""
@@ -165,18 +165,19 @@ def reproduce(
 def differences(simulated: Outcome, real: Outcome) -> Iterator[str]:
     """Describe each timeline in which one side has a state that the other lacks, or has in another order."""
     for name, ours in simulated.timelines.items():
-        theirs = _without_slow_resume(real.timelines[name])
+        theirs = _without_slow_rejoin(real.timelines[name])
         if not (_occurs_in(ours, theirs) and _occurs_in(theirs, ours)):
             yield f"{name}: simulated {_describe(ours)}; real {_describe(theirs)}"
 
 
-def _without_slow_resume(states: States) -> States:
-    """Remove a documented difference: after a pause, a real node stays UNKNOWN until its links are up."""
-    kept = states[:1]
-    for (previous, _), (state, duration) in itertools.pairwise(states):
-        if (previous, state) != ("Timeout", "BeingDecided"):
-            kept.append((state, duration))
-    return kept
+def _without_slow_rejoin(states: States) -> States:
+    """Excuse a documented difference: a real node takes longer to rejoin after an outage.
+
+    The program has stopped its work by then, and none of these states starts it.
+    """
+    outage, _ = states[0]
+    rejoining = {"Timeout": "BeingDecided", "Library": "NOT_QUORATE"}.get(outage)
+    return [(state, 0 if state == rejoining else duration) for state, duration in states]
 
 
 def _occurs_in(states: States, other: States) -> bool:
