@@ -82,7 +82,10 @@ _RETRY_DELAY: Final = 0.02
 _BUSY_RETRY_DELAY: Final = 0.1
 """Seconds before a query is retried if the daemon is busy."""
 
-_INCONSISTENT: Final = "the daemon's responses are inconsistent because the cluster is changing; try again"
+_INCONSISTENT: Final = (
+    "the daemon's responses are inconsistent, probably because the cluster is changing; try again. "
+    "If this lasts, check corosync's log"
+)
 
 TOO_LATE: Final = (
     "corosync responds, but this program reads the responses too late to trust them; "

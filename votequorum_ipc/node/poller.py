@@ -287,7 +287,10 @@ class Poller:
 
     async def _time_out(self, timeout: float) -> Timeout:
         self.check_open()
-        error = Timeout(f"corosync did not respond within {round(timeout, 2):g} s; it is hung or stopped")
+        error = Timeout(
+            f"corosync did not respond within {round(timeout, 2):g} s; "
+            "it is hung or stopped, or the machine is overloaded. Check its log"
+        )
         follower = self._follower.current
         if follower is None:
             # The next query continues with the connections that are already open.
