@@ -528,7 +528,11 @@ async def test_lms_warns_once_and_runs(virtual_time, caplog, model, algorithm, f
         cluster.kill(2)
         await _until_reason(permit, "this node holds the lock")
     assert len(caplog.messages) == warnings
-    assert all("with lms," in message and "ffsplit" in message for message in caplog.messages)
+    for message in caplog.messages:
+        assert "with lms," in message
+        assert "ffsplit" in message
+        # After only a reload, the warning is gone, but corosync-qdevice still uses lms.
+        assert "stop corosync-qdevice on all nodes" in message
 
 
 @pytest.mark.parametrize(

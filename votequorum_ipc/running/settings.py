@@ -72,7 +72,8 @@ def device_warning(keys: Mapping[str, Value]) -> str:
         return ""
     return (
         "with lms, corosync-qnetd can vote for two partitions, and two nodes then hold the lock; "
-        "set 'algorithm: ffsplit' and 'votes: 1' for the quorum device in corosync.conf"
+        "stop corosync-qdevice on all nodes while all are up, set 'algorithm: ffsplit' and 'votes: 1' in "
+        "corosync.conf, reload it, and start corosync-qdevice again"
     )
 
 
