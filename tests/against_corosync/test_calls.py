@@ -66,6 +66,14 @@ async def test_getinfo_matches_libvotequorum(both: tuple[Votequorum, CVotequorum
 
 
 @all_backends()
+async def test_getinfo_all_matches_libvotequorum(both):
+    ours, theirs = both
+    unknown, known = await ours.getinfo_all([99, 1])
+    assert unknown.code == theirs.getinfo(99)[0]
+    assert (CS_OK, as_c(known)) == theirs.getinfo(1)
+
+
+@all_backends()
 async def test_getinfo_fails_for_unknown_node(both: tuple[Votequorum, CVotequorum]) -> None:
     ours, theirs = both
     with pytest.raises(NotExist, match="4294967295"):

@@ -19,7 +19,7 @@ from harness import installation
 from harness.config import Config, Node
 from harness.host import Host
 from harness.waiting import DEADLINE
-from tests.against_corosync.simulator import as_model, each_transport, flush_totem, served
+from tests.against_corosync.simulator import as_model, flush_totem, served
 from tests.conftest import StartDaemon
 from tests.daemon.events import delivered
 from votequorum_ipc import Cmap, CsError, Votequorum
@@ -267,6 +267,7 @@ CFG: Scenario = [
     lambda s: s.cfg.get_node_addrs(0),
     lambda s: status(s, 1),
     lambda s: status(s, 9),
+    lambda s: batch_node_ids(s),
     lambda s: s.cfg.node_status_get(1, version=2),
     lambda s: s.cfg.kill_node(9, "nobody"),
     lambda s: s.cfg.reopen_log_files(),
@@ -300,6 +301,12 @@ async def status(session: Session, nodeid: int) -> Any:
     """A node's status without the MTU, which a real knet measures over time."""
     found = await session.cfg.node_status_get(nodeid)
     return found._replace(link_status=tuple(link._replace(mtu=0) for link in found.link_status))
+
+
+async def batch_node_ids(session: Session) -> list[Any]:
+    """Query a known and an unknown node in one batch. Return the node ids and the types of the errors."""
+    results = await session.cfg.node_status_get_all([1, 9, 1])
+    return [type(result) if isinstance(result, CsError) else result.nodeid for result in results]
 
 
 async def refused_shutdown(session: Session, flags: ShutdownFlags) -> Any:
@@ -346,7 +353,7 @@ SCENARIOS: dict[str, Scenario] = {
 }
 
 
-@each_transport
+@pytest.mark.parametrize("transport", ["shm", "socket"])
 @pytest.mark.parametrize("name", SCENARIOS)
 async def test_simulator_results_match_corosync(
     start_daemon: StartDaemon, host: Host, name: str, transport: Literal["shm", "socket"]
