@@ -17,7 +17,7 @@ from .asyncio_backend import AsyncioBackend
 from .backend_protocol import Backend, Scope
 from .forking import call_in_child
 from .run_lock import RunLock
-from .trio_backend import TrioBackend, has_default_clock
+from .trio_backend import TrioBackend, random_clock_offset
 
 NO_LOOP: Final = (
     "no event loop is running: await this under trio.run() or asyncio.run(), or use the synchronous API in "
@@ -150,26 +150,18 @@ def current_time() -> float:
 
 def steady_time() -> float:
     """Like `current_time`, but for a time that is kept in an object that can outlive its event loop."""
-    if _has_random_offset():
-        return time.monotonic()
-    return current_time()
+    return current_time() - clock_offset()
 
 
 def clock_offset() -> float:
-    """Return how far the backend's clock is ahead of `steady_time`, in seconds."""
-    if _has_random_offset():
-        # In this order, a delay between the two reads can only make a deadline on trio's clock earlier.
-        return current_time() - time.monotonic()
-    return 0.0
+    """Return how far the backend's clock is ahead of `steady_time`, in seconds.
 
-
-def _has_random_offset() -> bool:
-    """Return whether the backend's times can't be compared with those of an earlier run.
-
-    Each `trio.run` adds another random offset to its clock. A clock that the program has supplied, such as a
-    mock clock, has no offset.
+    Each `trio.run` adds another random offset to its clock, so its times can't be compared with those of an
+    earlier run. A clock that the program has supplied, such as a mock clock, has no offset.
     """
-    return can_wait() and current().name == "trio" and has_default_clock()
+    if can_wait() and current().name == "trio":
+        return random_clock_offset()
+    return 0.0
 
 
 async def sleep(seconds: float) -> None:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import select
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
@@ -17,10 +19,23 @@ else:
     trio = BorrowedModule("trio")
 
 
-def has_default_clock() -> bool:
-    """Return whether trio runs on its default clock, whose class is not public."""
-    clock_type = type(trio.lowlevel.current_clock())
-    return clock_type.__module__.startswith("trio.") and clock_type.__name__ != "MockClock"
+def random_clock_offset() -> float:
+    """Return the offset of trio's default clock, whose class is not public, or 0 for any other clock."""
+    offset = _offset_of_run().get(None)
+    if offset is None:
+        offset = 0.0
+        clock_type = type(trio.lowlevel.current_clock())
+        if clock_type.__module__.startswith("trio.") and clock_type.__name__ != "MockClock":
+            # A program's tests may have frozen `time.monotonic`.
+            offset = trio.current_time() - time.clock_gettime(time.CLOCK_MONOTONIC)
+        _offset_of_run().set(offset)
+    return offset
+
+
+@functools.cache
+def _offset_of_run() -> trio.lowlevel.RunVar[float | None]:
+    # Created on first use, because this module must not import trio.
+    return trio.lowlevel.RunVar("clock_offset")
 
 
 class _Edges:
