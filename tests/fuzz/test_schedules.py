@@ -4,6 +4,7 @@ import functools
 
 import pytest
 from hypothesis import given, seed, settings
+from hypothesis.errors import InvalidArgument
 
 from votequorum_ipc.cluster import Cluster, ClusterConfig
 from votequorum_ipc.strategies import Happening, fuzz_settings, happenings
@@ -55,6 +56,15 @@ def test_event_names(daemon_faults):
 @pytest.mark.parametrize("most", [0, 1, 7, 1000])
 def test_maximum_length(nodes, most):
     assert all(len(schedule) <= most for schedule in sample(ClusterConfig.of(nodes), 3, most))
+
+
+def test_no_maximum_length():
+    assert any(sample(THREE, 3, most=None))
+
+
+def test_negative_maximum_length():
+    with pytest.raises(InvalidArgument):
+        sample(THREE, 3, most=-1)
 
 
 @pytest.mark.extended

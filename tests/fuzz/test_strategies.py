@@ -333,6 +333,7 @@ def test_generated_faults_are_valid_for_cluster(data: st.DataObject) -> None:
     config: ClusterConfig = data.draw(cluster_configs())
     assert starts(config)
     cluster = Cluster(config)
+    cluster.up(*config.nodeids)
     for happening in data.draw(happenings(config)):
         happening.happen(cluster)
     assert set(cluster.nodes) <= set(config.nodeids)

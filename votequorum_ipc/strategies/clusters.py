@@ -8,9 +8,10 @@ does nothing if it is impossible in the current state, so a schedule remains val
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Final
 
 from hypothesis import strategies as st
+from hypothesis.errors import InvalidArgument
 
 from ..cluster import (
     ClusterConfig,
@@ -25,6 +26,8 @@ from ..errors import Library
 from ..types import ValueType
 from .combinators import independent
 from .schedules import schedules
+
+_DEFAULT_LENGTH: Final = 20
 
 
 @dataclass(frozen=True)
@@ -98,7 +101,7 @@ def _option_values(option: Option) -> st.SearchStrategy[Any]:
 
 
 def happenings(
-    config: ClusterConfig, most: int = 20, *, daemon_faults: bool = False
+    config: ClusterConfig, most: int | None = _DEFAULT_LENGTH, *, daemon_faults: bool = False
 ) -> st.SearchStrategy[tuple[Happening, ...]]:
     """Generate fault schedules: node crashes and restarts, partitions, and the passage of time.
 
@@ -108,10 +111,14 @@ def happenings(
 
     Args:
         config: The cluster's configuration, which supplies the node ids and the timeouts.
-        most: The maximum number of events in a schedule.
+        most: The maximum number of events in a schedule. None selects the default.
         daemon_faults: Also generate events that make a daemon hang, return `TryAgain` or deny access, and
             events that undo those faults.
     """
+    if most is None:
+        most = _DEFAULT_LENGTH
+    if most < 0:
+        raise InvalidArgument(f"most must not be negative, got {most}")
     return independent(_happenings(config, most, daemon_faults), reject_repeats=True)
 
 
