@@ -74,6 +74,7 @@ def test_pinned_schedule_needs_wait():
 
 
 @pytest.mark.thorough
+@pytest.mark.timeout(3600)
 def test_search_finds_missing_wait():
     """About one schedule in fifty shows the bug, so some seeds miss it."""
     without_shrinking = seeded(NAIVE, 1).replace("max_examples=", "phases=[Phase.generate], max_examples=")
@@ -84,6 +85,7 @@ def test_search_finds_missing_wait():
 
 
 @pytest.mark.thorough
+@pytest.mark.timeout(3600)
 def test_leader_election_example_passes_once_corrected():
     load(seeded(NAIVE) + FIX)["test_at_most_one_leader"]()
 
