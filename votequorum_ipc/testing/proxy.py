@@ -22,7 +22,7 @@ import subprocess
 import sys
 import threading
 import weakref
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from typing import Any, Concatenate, Final, ParamSpec, Unpack
 
 import trio
@@ -45,10 +45,10 @@ _MAX_MESSAGE_SIZE: Final = 1 << 20
 _START_OR_STOP: Final = ""
 """The placeholder that we send instead of a method name when we start or stop the cluster."""
 
-_thread_cleanups: Final = weakref.WeakSet[contextlib.ExitStack]()
-"""For each cluster that runs in a thread of this process, the stack that stops it."""
+_thread_runs: Final = weakref.WeakSet[Generator[object, None, None]]()
+"""The `_run_in_thread` generators of this process."""
 
-call_in_child(_thread_cleanups.clear)
+call_in_child(_thread_runs.clear)
 
 
 def _forwarded(
@@ -148,22 +148,35 @@ def simulated_cluster_in_thread(
     Raises:
         ConfigurationError: If corosync would reject this configuration at startup.
     """
+    run = _run_in_thread(nodes, keep_time, options)
+    try:
+        cluster = next(run)
+        _thread_runs.add(run)
+        yield cluster
+    finally:
+        run.close()
+
+
+def _run_in_thread(
+    nodes: int | Iterable[int], keep_time: bool, options: ClusterOptions
+) -> Generator[SimulatedClusterProxy, None, None]:
+    """Yield a running cluster. Closing the generator stops it, and is safe to repeat while Python exits."""
     local, remote = _socketpair()
     # Python waits for any other kind of thread before it runs the `atexit` handlers.
     thread = threading.Thread(target=serve_proxy, args=[remote], name="simulated-cluster", daemon=True)
-    with contextlib.ExitStack() as cleanup:
-        thread.start()
-        cleanup.callback(thread.join)
-        cluster = cleanup.enter_context(_open_proxy(local, nodes, keep_time, options))
-        _thread_cleanups.add(cleanup)
-        yield cluster
+    thread.start()
+    try:
+        with _open_proxy(local, nodes, keep_time, options) as cluster:
+            yield cluster
+    finally:
+        thread.join()
 
 
 @atexit.register
 def _stop_threads() -> None:
     """Stop the clusters that are still open, while their threads can still run and remove their files."""
-    for cleanup in list(_thread_cleanups):
-        cleanup.close()
+    for run in list(_thread_runs):
+        run.close()
 
 
 @contextlib.contextmanager
