@@ -38,7 +38,6 @@ def cases():
                 yield pytest.param(scenario, size, device, id=name, marks=mark)
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize(("scenario", "size", "device"), list(cases()))
 def test_timelines_match(start_cluster, scenario, size, device):
     nodes = tuple(Node(nodeid) for nodeid in range(1, size + 1))
