@@ -236,6 +236,7 @@ def with_command(tmp_path: Path) -> dict[str, str]:
     return {**ENVIRONMENT, "PATH": f"{program.parent}:{os.environ['PATH']}", "HOME": str(tmp_path)}
 
 
+@pytest.mark.extended
 def test_bash_completion_suggests_expected_words(with_command: dict[str, str]) -> None:
     script = (
         f"source {shlex.quote(str(COMPLETIONS / 'votequorum-ipc.bash'))}\n"

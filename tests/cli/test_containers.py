@@ -62,6 +62,7 @@ LACKING: dict[str, tuple[list[str], str]] = {
 """For each thing that a container may lack, a command that simulates this and the expected error."""
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("lacking", LACKING)
 @pytest.mark.real_root
 def test_misconfigured_container_gets_helpful_error(shm_daemon: Daemon, lacking: str) -> None:
@@ -94,6 +95,7 @@ for where in ([], ["--address", "@{service}"]):
 """A script that queries both the default daemon and the daemon at a given address."""
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("wrapper", [POD, NO_PROC], ids=["own pids", "no proc"])
 @pytest.mark.real_root
 def test_status_works_without_access_to_host_pids(daemon: Daemon, wrapper: Sequence[str]) -> None:
@@ -102,6 +104,7 @@ def test_status_works_without_access_to_host_pids(daemon: Daemon, wrapper: Seque
     assert (done.stdout.count("\nexit 0\n"), done.stderr) == (2, "")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 @pytest.mark.real_root
 def test_rootless_container_can_connect(start_daemon: StartDaemon, transport: str) -> None:

@@ -83,6 +83,7 @@ ENDS: list[Callable[[SimulatedCluster], Awaitable[None]]] = [
 ]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("end", ENDS)
 async def test_no_leak_after_disconnect(
     transport: TransportName, end: Callable[[SimulatedCluster], Awaitable[None]]

@@ -46,6 +46,7 @@ def test_device_polls_after_new_ring(start_cluster):
         assert [node.status().quorate for node in cluster] == [True, False]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 def test_interrupt_unregisters_device(start_daemon, transport):
     node = start_daemon(Config(transport=transport, device=Device(votes=1)))

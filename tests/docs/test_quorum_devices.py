@@ -165,6 +165,7 @@ async def test_lease_example_matches_page(tmp_path: Path) -> None:
                     assert (await example.stderr.receive_some()).decode() == f"{found[2]}\n"
 
 
+@pytest.mark.extended
 async def test_walkthrough_runs_on_the_simulator(tmp_path: Path) -> None:
     """Follow the "Try it without corosync" section, but with private socket names and a temporary file."""
     flag = tmp_path / "go-on"

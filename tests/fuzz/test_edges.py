@@ -51,6 +51,7 @@ LOCK = Target(
 )
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("guided", [True, False])
 def test_coverage_guidance_finds_hard_to_reach_bug(tmp_path: Path, guided: bool) -> None:
     """The same number of cases without coverage guidance does not find the bug."""

@@ -244,6 +244,7 @@ def test_time_limit_also_applies_while_shrinking(tmp_path: Path, deadline: clock
     assert replay(target(Bounded), name, tmp_path).error is not None
 
 
+@pytest.mark.extended
 def test_time_limit_stops_fuzzer_if_setup_hangs(tmp_path: Path) -> None:
     def start() -> Any:
         while True:
@@ -348,6 +349,7 @@ def check(case: int) -> None:
 """
 
 
+@pytest.mark.extended
 def test_input_that_kills_the_fuzzer_is_saved(tmp_path: Path) -> None:
     """The next run reports the input as a failure."""
     own = tmp_path / "deadly.py"
@@ -496,6 +498,7 @@ def test_missing_corosync_exits_64(monkeypatch: pytest.MonkeyPatch) -> None:
     assert "corosync-shm needs a real corosync; run tools/install-test-deps as root" in result.stderr
 
 
+@pytest.mark.extended
 def test_fuzzing_an_existing_daemon_prints_warning(tmp_path: Path) -> None:
     with simulator_process("shm", tmp_path) as daemon:
         result = run("--address", daemon.address, "--cases", "1", "--corpus", str(tmp_path))

@@ -46,6 +46,7 @@ def fails_after_recovery(schedule):
     return not expected
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("daemon_faults", [False, True])
 def test_event_names(daemon_faults):
     names = {event.name for schedule in sample(THREE, daemon_faults=daemon_faults) for event in schedule}
@@ -72,6 +73,7 @@ def test_schedules_rarely_repeat():
     assert len(set(sample(THREE))) >= 45
 
 
+@pytest.mark.extended
 def test_most_events_have_effect():
     def state():
         return {nodeid: (node.ring_id, cluster.is_paused(nodeid)) for nodeid, node in cluster.nodes.items()}
@@ -91,6 +93,7 @@ def test_fault_follows_recovery():
     assert sum(map(fails_after_recovery, sample(THREE))) >= 10
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("token", [1, 3, 40])
 def test_durations_surround_timeouts(token):
     """With two nodes, the consensus timeout ends 2.2 token timeouts after a fault."""

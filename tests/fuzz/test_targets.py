@@ -58,6 +58,7 @@ def test_every_target_passes_a_short_fuzz_run(
     run(target, session, seed, target.examples // share)
 
 
+@pytest.mark.extended
 def test_fuzzing_stops_if_external_daemon_dies(tmp_path: Path) -> None:
     with simulator_process("shm", tmp_path) as daemon:
         target = target_at(daemon.address)

@@ -84,6 +84,7 @@ def test_healthy_run_ends_an_event_loop(client, mode):
     assert pauses.patience_for([client, mode]).idle_timeout < 3
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 def test_event_loop_ends_without_a_timeout(client, monkeypatch):
     monkeypatch.setattr(checks, "_CLIENT_TIMEOUT", 3)

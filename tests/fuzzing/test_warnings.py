@@ -82,6 +82,7 @@ def test_only_uncaught_exception_fails():
         check_client(client(["quorum"], "1 / 0"), ServerScript(), address=ADDRESS, check_exceptions=True)
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 @pytest.mark.parametrize("votes", [0, 1])
 def test_recipe_fails_on_exception(host, votes):
@@ -96,9 +97,9 @@ def test_recipe_fails_on_exception(host, votes):
     ("used", "options", "count"),
     [
         (["cmap"], {}, 1),
-        (["quorum"], {"services": ["cpg"]}, 1),
-        (["cmap", "quorum"], {}, 0),
-        (["cfg"], {"services": ["cfg"]}, 0),
+        pytest.param(["quorum"], {"services": ["cpg"]}, 1, marks=pytest.mark.extended),
+        pytest.param(["cmap", "quorum"], {}, 0, marks=pytest.mark.extended),
+        pytest.param(["cfg"], {"services": ["cfg"]}, 0, marks=pytest.mark.extended),
     ],
 )
 def test_unfuzzed_client_warns_once(used, options, count):

@@ -237,6 +237,7 @@ async def test_cancelled_close_leaks_nothing(any_daemon, client):
             assert "closed" in repr(handle)
 
 
+@pytest.mark.extended
 async def test_cancelled_cfg_initialize_does_not_leak(any_daemon):
     """`Cfg.initialize` opens two connections."""
 

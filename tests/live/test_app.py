@@ -46,6 +46,7 @@ async def test_arrow_keys_select_node(
         ]
 
 
+@pytest.mark.extended
 @in_asyncio
 async def test_page_keys_scroll_timeline(three_nodes: SimulatedClusterProxy) -> None:
     async with drive_app(three_nodes.address(1)) as driver:
@@ -307,6 +308,7 @@ async def test_state_is_truncated_in_narrow_terminal(
         assert driver.rows()[0] == " NOT QUORATE"[:width].rstrip()
 
 
+@pytest.mark.extended
 @in_asyncio
 async def test_demo_shows_all_scenes() -> None:
     with demo_cluster() as cluster:

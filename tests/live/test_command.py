@@ -91,6 +91,7 @@ def test_terminal_restored_on_exit(end: str) -> None:
         assert there.process.wait(DEADLINE) == 0
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("stop", [signal.SIGSTOP, signal.SIGTSTP], ids=["SIGSTOP", "SIGTSTP"])
 @pytest.mark.parametrize("under_a_shell", [False, True])
 def test_terminal_restored_after_sigcont(stop, under_a_shell) -> None:

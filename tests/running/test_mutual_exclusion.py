@@ -35,6 +35,7 @@ def test_lock_is_exclusive_and_eventually_acquired() -> None:
         assert outcome.violation is None, _format_failure(outcome)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.__name__)
 def test_mutual_exclusion_holds_in_edge_cases(scenario: Callable[[ScenarioContext], None]) -> None:
     """Each scenario breaks a simpler version of the locking rules."""

@@ -19,6 +19,7 @@ FIRST_SEED = 7_000_000
 """The start of a long range of seeds whose histories satisfy all claims."""
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "number", [*range(1, 7), *(pytest.param(each, marks=pytest.mark.thorough) for each in range(7, 12))]
 )
@@ -72,6 +73,7 @@ def test_replay_is_deterministic() -> None:
     assert elsewhere.stdout == ("\n".join(here) + "\n").encode()
 
 
+@pytest.mark.extended
 def test_seeds_give_different_traces() -> None:
     assert run(FIRST_SEED + 1).trace != run(FIRST_SEED + 2).trace
 

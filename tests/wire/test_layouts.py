@@ -58,6 +58,7 @@ def plain(value: Any) -> Any:
 # --- valid values ---
 
 
+@pytest.mark.extended
 @every_shape
 @given(data=st.data())
 @few

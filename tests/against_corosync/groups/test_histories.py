@@ -28,6 +28,7 @@ async def test_real_cpg_members_see_same_events(
         await run(world, seed=5, burst=50, messages=1000)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "seed", [*range(5), *(pytest.param(each, marks=pytest.mark.thorough) for each in range(5, 12))]
 )
