@@ -3,7 +3,7 @@
 There are two signs: the token hasn't arrived for longer than the token timeout, or corosync has just been
 paused (see `pauses`). If the statistics are unavailable, we have to assume that the ring is intact.
 
-Sources: corosync's exec/main.c and exec/stats.c.
+Sources: corosync's exec/main.c, exec/stats.c and exec/totemsrp.c.
 """
 
 from __future__ import annotations
@@ -33,6 +33,9 @@ this value."""
 _RING_COUNT_KEY: Final = "stats.srp.operational_entered"
 """The statistic that counts how many rings have formed. Unlike the token age, it doesn't lag: corosync
 updates it as soon as a ring forms."""
+_RECOVERY_COUNT_KEY: Final = "stats.srp.recovery_entered"
+"""The statistic that counts how often totem has entered its recovery state, in which a new ring passes its
+token before it is announced."""
 _TOKEN_COUNT_KEY: Final = "stats.srp.orf_token_rx"
 """The statistic that counts the tokens received. It doesn't lag either."""
 _NEWEST_MISS_KEY: Final = "stats.schedmiss.0.timestamp"
@@ -55,9 +58,17 @@ class RingCheck:
         self._ring_count_polled_at = -math.inf
         self._token_seen_after = -math.inf
         """A lower bound on the time when corosync last received the token."""
+        self._ring_id: RingId | None = None
+        """The ring of the last check."""
+        self._counts_in_doubt: tuple[int, int] | None = None
+        """The values of `_RING_COUNT_KEY` and `_RECOVERY_COUNT_KEY` when we first doubted the ring, or None
+        if we trust it."""
 
     async def is_intact(self, ring_id: RingId, failover: FailoverTimes) -> bool:
-        """Return True, unless corosync's statistics show a lost token or a recent pause."""
+        """Return True, unless the statistics show a lost token, a pause, or a ring forming after either."""
+        if ring_id != self._ring_id:
+            self._ring_id = ring_id
+            self._counts_in_doubt = None
         values = await self._read_statistics([_TOKEN_AGE_KEY, _NEWEST_MISS_KEY])
         self.is_informed = bool(values)
         misses = []
@@ -71,7 +82,30 @@ class RingCheck:
             is_suspect = not await self._wait_until_trusted()
         has_token = await self._has_token(values.get(_TOKEN_AGE_KEY), failover)
         self.has_lost_token = has_token is False
-        return has_token is True and not is_suspect
+        looks_intact = has_token is True and not is_suspect
+        if looks_intact and self._counts_in_doubt is None:
+            return True
+        if await self._is_next_ring_forming():
+            return False
+        if looks_intact:
+            self._counts_in_doubt = None
+        return looks_intact
+
+    async def _is_next_ring_forming(self) -> bool:
+        """Return whether another ring has started to form since we first doubted the current one.
+
+        A new ring passes its token several times before corosync announces it, which takes a while on a busy
+        machine or a slow network. The statistics include these tokens, so the old ring looks intact.
+        """
+        # In this order, a ring that forms between the two reads only misleads us until the next check.
+        values = await self._read_statistics([_RING_COUNT_KEY, _RECOVERY_COUNT_KEY])
+        rings = values.get(_RING_COUNT_KEY)
+        recoveries = values.get(_RECOVERY_COUNT_KEY)
+        if not isinstance(rings, int) or not isinstance(recoveries, int):
+            return False
+        if self._counts_in_doubt is None or self._counts_in_doubt[0] != rings:
+            self._counts_in_doubt = (rings, recoveries)
+        return recoveries > self._counts_in_doubt[1]
 
     async def _wait_until_trusted(self) -> bool:
         """Return whether the ring can be trusted. If that is only a matter of a moment, wait for it."""
