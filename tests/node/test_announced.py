@@ -2,7 +2,16 @@
 
 from __future__ import annotations
 
-from votequorum_ipc import MembershipChanged, NodelistNotification, QuorumType, RingId
+import pytest
+
+from votequorum_ipc import (
+    MembershipChanged,
+    NodelistNotification,
+    QuorumNodelistNotification,
+    QuorumType,
+    QuorumV1Notification,
+    RingId,
+)
 from votequorum_ipc.node.announced import Announced
 
 
@@ -18,3 +27,15 @@ def test_ring_announced_twice_is_no_change():
     announced.started = True
     announced.apply([nodelist(first, (1, 2, 3)), nodelist(second, (2, 3))])
     assert changes == [MembershipChanged(second, (2, 3), joined=(), left=(1,))]
+
+
+@pytest.mark.parametrize("reported", [[0x21], [0x25, 0x25]], ids=["previous-ring", "same-ring-twice"])
+def test_subscribing_while_ring_forms(reported):
+    announced = Announced([].append, {}, QuorumType.SET, by_quorum=True)
+    members = (1, 2, 3)
+    ring = RingId(1, 0x25)
+    announced.apply([QuorumNodelistNotification(RingId(1, seq), members, (), ()) for seq in reported])
+    announced.apply([nodelist(ring, members)])
+    assert announced.undecided
+    announced.apply([QuorumV1Notification(quorate=True, ring_id=ring, members=members)])
+    assert not announced.undecided

@@ -181,6 +181,7 @@ class Announced:
             case NodelistNotification():
                 joined, left = self._joined_and_left(event)
                 self._set_members(event, joined, left)
+                self._discard_past_memberships()
             case QuorumV0Notification():
                 self._set_decision(event.ring_seq, event.quorate)
             case QuorumV1Notification():
@@ -214,6 +215,16 @@ class Announced:
             left += pending.left
             if pending.ring_id == event.ring_id:
                 return _unique(joined), _unique(left)
+
+    def _discard_past_memberships(self) -> None:
+        """Stop waiting for rings up to the current one, which votequorum won't report any more.
+
+        If we subscribe while a ring is forming, the quorum service may start one ring earlier than
+        votequorum, or report a ring twice.
+        """
+        pending = self._pending_memberships
+        while pending and pending[0].ring_id.seq <= self.ring_id.seq:
+            pending.popleft()
 
     # --- Results of getinfo ---
 
