@@ -128,7 +128,9 @@ def test_command_stops_if_corosync_stays_down(cluster: SimulatedClusterProxy) ->
     ],
     ids=["its own", "a signal", "not executable", "not found", "success"],
 )
-def test_exit_status_is_propagated(cluster: SimulatedClusterProxy, command: list[str], code: int) -> None:
+def test_exit_status_is_propagated(cluster, monkeypatch, command, code):
+    # As with env(1), an inaccessible directory in PATH would turn 127 into 126.
+    monkeypatch.setitem(ENVIRONMENT, "PATH", os.defpath)
     assert run_cli("run", "--address", cluster.address(1), *command).returncode == code
 
 
