@@ -181,7 +181,6 @@ class Announced:
             case NodelistNotification():
                 joined, left = self._joined_and_left(event)
                 self._set_members(event, joined, left)
-                self._discard_past_memberships()
             case QuorumV0Notification():
                 self._set_decision(event.ring_seq, event.quorate)
             case QuorumV1Notification():
@@ -202,29 +201,28 @@ class Announced:
         A node that restarted has both left and joined, but only the quorum service reports this. If we have
         no notification from that service, we fall back to comparing the old and new member lists.
         """
-        if not any(pending.ring_id == event.ring_id for pending in self._pending_memberships):
-            joined = [node for node in event.members if node not in self.members]
-            left = [node for node in self.members if node not in event.members]
-            return tuple(joined), tuple(left)
-
-        joined = []
-        left = []
-        while True:
-            pending = self._pending_memberships.popleft()
+        joined: list[int] = []
+        left: list[int] = []
+        for pending in self._take_memberships(event.ring_id):
             joined += pending.joined
             left += pending.left
             if pending.ring_id == event.ring_id:
                 return _unique(joined), _unique(left)
 
-    def _discard_past_memberships(self) -> None:
-        """Stop waiting for rings up to the current one, which votequorum won't report any more.
+        joined = [node for node in event.members if node not in self.members]
+        left = [node for node in self.members if node not in event.members]
+        return tuple(joined), tuple(left)
 
-        If we subscribe while a ring is forming, the quorum service may start one ring earlier than
-        votequorum, or report a ring twice.
+    def _take_memberships(self, ring_id: RingId) -> list[QuorumNodelistNotification]:
+        """Remove and return the pending memberships up to and including `ring_id`.
+
+        votequorum may never report some of them: if we subscribe while a ring is forming, the quorum service
+        can start one ring earlier, or report a ring twice.
         """
-        pending = self._pending_memberships
-        while pending and pending[0].ring_id.seq <= self.ring_id.seq:
-            pending.popleft()
+        taken = []
+        while self._pending_memberships and self._pending_memberships[0].ring_id.seq <= ring_id.seq:
+            taken.append(self._pending_memberships.popleft())
+        return taken
 
     # --- Results of getinfo ---
 
