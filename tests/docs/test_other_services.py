@@ -1,13 +1,49 @@
-"""The declarations in "Call other libqb services" match messages recorded from the real programs."""
+"""The programs in "Call other libqb services" work with recorded messages, and with a libqb server."""
 
 from __future__ import annotations
 
 import re
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
 
+import pytest
+
+from harness import leftovers
 from harness.host import ROOT
+from harness.waiting import eventually
+from votequorum_ipc import MessageError, ipc, wire
 
 PAGE = (ROOT / "docs" / "howto" / "other-services.md").read_text()
 PACEMAKER, USBGUARD = re.findall(r"```python no-run\n(.*?)async def main", PAGE, re.DOTALL)
+_, USBGUARD_PROGRAM = re.findall(r"```python no-run\n(.*?)```", PAGE, re.DOTALL)
+
+BYTES_PER_RULE = 240
+"""The size of a rule from `usbguard generate-policy` in the response of USBGuard 1.1.2."""
+
+
+@pytest.fixture
+def start_usbguard(host, tmp_path):
+    """A function that starts a stand-in for USBGuard, with a policy of some number of rules."""
+    if not shutil.which("gcc") or not Path("/usr/include/qb/qbipcs.h").exists():
+        pytest.skip("gcc or libqb-dev is not installed")
+    program, log = tmp_path / "large_events", tmp_path / "log"
+    subprocess.run(["gcc", Path(__file__).with_name("large_events.c"), "-lqb", "-o", program], check=True)
+    log.touch()
+    servers = []
+
+    def start(rules, transport="shm"):
+        servers.append(host.start([str(program), transport, str(rules * BYTES_PER_RULE)], log))
+        eventually(lambda: "ready" in log.read_text())
+
+    yield start
+    for server in servers:
+        server.signal(signal.SIGKILL)
+        server.wait()
+        server.close()
+        leftovers.remove_files(server.pid)
 
 
 def test_pacemaker_example_matches_recorded_bytes():
@@ -29,3 +65,21 @@ def test_usbguard_example_decodes_recorded_event():
     event = header + bytes.fromhex("0a020801 12020a00 1a180a16 08011212") + b"allow id 1d6b:0002"
     rules = names["RULES"].decode(event)
     assert (rules.error, rules.protobuf[16:]) == (0, b"allow id 1d6b:0002")
+
+
+@pytest.mark.parametrize("rules", [40, 4000])
+def test_usbguard_example_lists_large_policy(host, start_usbguard, rules):
+    start_usbguard(rules)
+    result = host.run([sys.executable, "-c", USBGUARD_PROGRAM])
+    assert result.stderr == ""
+    assert result.stdout == f"0 {b'r' * (rules * BYTES_PER_RULE - 16)}\n"
+
+
+@pytest.mark.parametrize("transport", ["shm", "socket"])
+async def test_oversized_event_names_max_msg_size(start_usbguard, transport):
+    start_usbguard(rules=40, transport=transport)
+    request = wire.ServiceMessages("usbguard").request("list_rules", 7, is_answered=False)
+    async with ipc.connect("usbguard") as connection:
+        await connection.send(request.encode())
+        with pytest.raises(MessageError, match="connect with a larger max_msg_size"):
+            await connection.next_event()

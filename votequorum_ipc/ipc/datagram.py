@@ -137,7 +137,9 @@ class SocketTransport(Transport):
             return None
         if len(message) > self._max_msg_size:
             raise MessageError(
-                f"the datagram is larger than {self._max_msg_size} bytes", field="datagram.size"
+                f"a message exceeds the limit of {self._max_msg_size} bytes; "
+                "connect with a larger max_msg_size",
+                field="datagram.size",
             )
         return message
 

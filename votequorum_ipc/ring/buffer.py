@@ -264,10 +264,15 @@ class Ring:
         if magic != CHUNK_COMMITTED:
             raise MessageError(f"expected {CHUNK_COMMITTED:#x}, got {magic:#x}", field="chunk.magic")
         chunk_size = _HEADER_WORDS + (size + 3) // WORD
-        if size > self.max_msg_size or chunk_size > used:
+        if chunk_size > used:
             raise MessageError(
-                f"a message of {size} bytes exceeds the size limit ({self.max_msg_size} bytes), or its chunk "
-                f"exceeds the part of the ring that is in use ({used * WORD} bytes)",
+                f"a message of {size} bytes exceeds the used part of the ring ({used * WORD} bytes)",
+                field="chunk.size",
+            )
+        if size > self.max_msg_size:
+            raise MessageError(
+                f"a message of {size} bytes exceeds the limit of {self.max_msg_size} bytes; "
+                "connect with a larger max_msg_size",
                 field="chunk.size",
             )
         start = (read_pt + _HEADER_WORDS) % count * WORD
