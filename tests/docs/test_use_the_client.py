@@ -1,5 +1,6 @@
-"""Run the program in docs/howto/use-the-client.md, and its version in examples/."""
+"""Check docs/howto/use-the-client.md, and the version of its program in examples/."""
 
+import asyncio
 import re
 import sys
 
@@ -7,6 +8,8 @@ import pytest
 
 from harness.config import Config, Device, Node
 from harness.host import ROOT
+from harness.waiting import DEADLINE
+from votequorum_ipc import DispatchFlags, QuorumNotification, TryAgain, Votequorum, blocking
 
 EXAMPLE = ROOT / "examples" / "votequorum_client.py"
 PAGE = (ROOT / "docs" / "howto" / "use-the-client.md").read_text()
@@ -45,3 +48,39 @@ def test_failed_cleanup_is_reported(start_daemon):
     result = node.run([sys.executable, "-c", RENAME_AFTER_POLL + EXAMPLE.read_text()])
     assert result.returncode == 1
     assert "InvalidParam" in result.stderr
+
+
+def test_device_has_unknown_state_in_events(start_daemon):
+    node = start_daemon(Config(nodes=(Node(1), Node(2, "127.0.0.2")), device=Device(votes=None)))
+    with node.host.namespace(), blocking.Votequorum.initialize() as vq:
+        vq.qdevice_register("example")
+        vq.trackstart()
+        event = next(event for event in vq if isinstance(event, QuorumNotification))
+    assert {each.node_id: each.state.name for each in event.nodes} == {1: "MEMBER", 0: "UNKNOWN_0"}
+
+
+def test_add_reader_wakes_up_without_an_event(daemon):
+    """ONE_NONBLOCKING then raises `TryAgain`, but ALL doesn't, and the handle stays usable."""
+
+    async def main():
+        events = []
+        readable = asyncio.Event()
+        loop = asyncio.get_running_loop()
+
+        async def dispatch_forever(vq):
+            while True:
+                await readable.wait()
+                readable.clear()
+                await vq.dispatch(DispatchFlags.ONE_NONBLOCKING)
+
+        async with asyncio.timeout(DEADLINE), Votequorum.initialize(quorum_notify=events.append) as vq:
+            await vq.trackstart()
+            loop.add_reader(vq.fileno(), readable.set)
+            with pytest.raises(TryAgain):
+                await dispatch_forever(vq)
+            loop.remove_reader(vq.fileno())
+            await vq.dispatch(DispatchFlags.ALL)
+            info = await vq.getinfo()
+        assert [event.quorate for event in events] == [info.quorate]
+
+    asyncio.run(main())

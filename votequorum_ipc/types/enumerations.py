@@ -11,7 +11,11 @@ from typing import Final
 
 
 class NodeState(enum.IntEnum):
-    """The state of a node in votequorum (VOTEQUORUM_NODESTATE_* in votequorum.h)."""
+    """The state of a node in votequorum (VOTEQUORUM_NODESTATE_* in votequorum.h).
+
+    Any other value is preserved, with a name such as UNKNOWN_0. In events, a quorum device has that state,
+    because corosync never sets its state.
+    """
 
     MEMBER = 1
     DEAD = 2

@@ -34,7 +34,7 @@ class Node(NamedTuple):
 
     Attributes:
         nodeid: The node's id, or 0 for the quorum device.
-        state: Whether the node is a member, is leaving or is dead.
+        state: Whether the node is a member, is leaving or is dead. The device's state is always UNKNOWN_0.
     """
 
     nodeid: int
