@@ -11,15 +11,21 @@ from votequorum_ipc.exporter.metrics import METRICS, Metric
 DOCUMENT: Final = ROOT / "docs" / "reference" / "metrics.md"
 ALERTS: Final = (ROOT / "contrib" / "monitoring" / "alerts.yml").read_text(encoding="utf-8")
 _TABLE: Final = re.compile(r"(<!-- metrics -->\n)(.*?)(<!-- /metrics -->)", re.DOTALL)
-_ALERT: Final = re.compile(r"- alert: (\w+)\n(?: +#.*\n)* +expr: (.*)")
+_ALERT: Final = re.compile(r"- alert: (\w+)\n(?: +#.*\n)* +expr: (?:\|)?(.*(?:\n {10}.*)*)")
+"""Matches an alert's name and its expression, which is one line or an indented block."""
 
 NAME: Final = re.compile(r"\bha_cluster_\w+")
 """Matches a metric name in a PromQL expression."""
 
 
+def expressions() -> dict[str, str]:
+    """Return the expression of each alert."""
+    return dict(_ALERT.findall(ALERTS))
+
+
 def alerts() -> dict[str, set[str]]:
     """Return the metrics that each alert uses."""
-    return {name: set(NAME.findall(expression)) for name, expression in _ALERT.findall(ALERTS)}
+    return {name: set(NAME.findall(expression)) for name, expression in expressions().items()}
 
 
 def table() -> str:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import re
 import shutil
 import socket
 import subprocess
@@ -25,12 +24,11 @@ from harness.host import ROOT
 from harness.waiting import eventually
 from tools.monitoring import day
 
-from .document import ALERTS
+from .document import expressions
 
 PICTURE: Final = ROOT / "docs" / "monitoring-day.svg"
 DASHBOARD: Final = json.loads((ROOT / "contrib" / "monitoring" / "dashboard.json").read_text())
 
-_RULE: Final = re.compile(r"- alert: (\w+)\n +expr: (.*)")
 _GOOD, _BAD, _INK, _LINE = "#1a7f37", "#cf222e", "#24292f", "#d0d7de"
 _STYLE: Final[Any] = {
     "font.size": 8,
@@ -109,9 +107,9 @@ def _label(metric: Mapping[str, str]) -> str:
 def alerts_of(query: Query) -> Series:
     """Return a series per alert, with the value 0 whenever its expression matches any node."""
     found = []
-    for name, expression in _RULE.findall(ALERTS):
+    for name, expression in expressions().items():
         times: dict[float, float] = {}
-        for each in query(expression.strip("'")):
+        for each in query(expression):
             times |= dict.fromkeys(_by_hour(each["values"]), 0.0)
         found.append((name, times))
     return found

@@ -26,7 +26,16 @@ groups:
           description: "Some nodes cannot reach each other or keep restarting, or a quorum device is hung. Programs that use cpg are blocked. Run votequorum-ipc links on each node."
       - alert: QuorumExporterDown
         # Also fires, with a service label, if only a part of the exporter's data is missing.
-        expr: (max by (job, instance) (max_over_time(ha_cluster_scrape_success{collector="corosync"}[1d])) unless on (job, instance) ha_cluster_scrape_success{collector="corosync"}) or (ha_cluster_corosync_service_up == 0 and on (job, instance) ha_cluster_scrape_success{collector="corosync"} == 1)
+        expr: |
+          (
+            max by (job, instance) (max_over_time(ha_cluster_scrape_success{collector="corosync"}[1d]))
+            unless on (job, instance) ha_cluster_scrape_success{collector="corosync"}
+          )
+          or
+          (
+            ha_cluster_corosync_service_up == 0
+            and on (job, instance) ha_cluster_scrape_success{collector="corosync"} == 1
+          )
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -41,7 +50,31 @@ groups:
       - alert: QuorumMarginZero
         # Quorum depends on one of several nodes, or on the device. Excludes clusters where a standby device can take
         # over the vote. corosync-qdevice, whose name is Qdevice, is never on standby.
-        expr: ((ha_cluster_corosync_margin_nodes == 0 and on (job, instance) count by (job, instance) (ha_cluster_corosync_node_member) > 1) or (ha_cluster_corosync_margin_nodes and on (job, instance) ha_cluster_corosync_device_voting == 1 and on (job, instance) sum by (job, instance) (ha_cluster_corosync_member_votes{node_id!="0"}) < on (job, instance) ha_cluster_corosync_quorum_votes{type="quorum"})) unless on (job) (ha_cluster_corosync_device_alive == 1 and on (job, instance) ha_cluster_corosync_device_voting == 0 and on (job, instance) ha_cluster_corosync_quorate == 1 and on (job) (ha_cluster_corosync_device_voting == 1 unless on (job, instance) ha_cluster_corosync_member_votes{node_id="0", node="Qdevice"}))
+        expr: |
+          (
+            (
+              ha_cluster_corosync_margin_nodes == 0
+              and on (job, instance) count by (job, instance) (ha_cluster_corosync_node_member) > 1
+            )
+            or
+            (
+              ha_cluster_corosync_margin_nodes
+              and on (job, instance) ha_cluster_corosync_device_voting == 1
+              and on (job, instance)
+                sum by (job, instance) (ha_cluster_corosync_member_votes{node_id!="0"})
+                < on (job, instance) ha_cluster_corosync_quorum_votes{type="quorum"}
+            )
+          )
+          unless on (job)
+          (
+            ha_cluster_corosync_device_alive == 1
+            and on (job, instance) ha_cluster_corosync_device_voting == 0
+            and on (job, instance) ha_cluster_corosync_quorate == 1
+            and on (job) (
+              ha_cluster_corosync_device_voting == 1
+              unless on (job, instance) ha_cluster_corosync_member_votes{node_id="0", node="Qdevice"}
+            )
+          )
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -54,28 +87,63 @@ groups:
         annotations:
           summary: "{{ $labels.node }} is not in the membership of {{ $labels.instance }}"
       - alert: QuorumDeviceNotVoting
-        expr: ha_cluster_corosync_device_alive == 0 or (ha_cluster_corosync_device_voting == 0 unless on (job) (ha_cluster_corosync_device_voting == 1 unless on (job, instance) ha_cluster_corosync_member_votes{node_id="0", node="Qdevice"}))
+        expr: |
+          ha_cluster_corosync_device_alive == 0
+          or
+          (
+            ha_cluster_corosync_device_voting == 0
+            unless on (job) (
+              ha_cluster_corosync_device_voting == 1
+              unless on (job, instance) ha_cluster_corosync_member_votes{node_id="0", node="Qdevice"}
+            )
+          )
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "the quorum device is not casting a vote for {{ $labels.instance }}"
           description: "It is stopped or hung, cannot reach qnetd or its storage, or votes no. Check its log on that node."
       - alert: CorosyncLinkDown
-        expr: ha_cluster_corosync_link_connected == 0 and on (job, instance, node_id) ha_cluster_corosync_node_member == 1
+        expr: |
+          ha_cluster_corosync_link_connected == 0
+          and on (job, instance, node_id) ha_cluster_corosync_node_member == 1
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "link {{ $labels.link }} from {{ $labels.instance }} to {{ $labels.node }} is down"
           description: "The node is still a member over another link."
       - alert: CorosyncLinkWithoutData
-        expr: ha_cluster_corosync_link_connected == 0 and increase(ha_cluster_corosync_link_pongs_received_total[2m]) > 0
+        expr: |
+          ha_cluster_corosync_link_connected == 0
+          and increase(ha_cluster_corosync_link_pongs_received_total[2m]) > 0
         for: 3m
         labels: {severity: warning}
         annotations:
           summary: "link {{ $labels.link }} from {{ $labels.instance }} to {{ $labels.node }} carries heartbeats, but no data"
           description: "Its MTU is probably too small. Run votequorum-ipc links on that node."
       - alert: CorosyncLinkAsymmetric
-        expr: '(ha_cluster_corosync_link_connected * on (job, instance) group_left (self) label_replace(ha_cluster_corosync_node_member{local="true"}, "self", "$1", "node_id", "(.+)")) == 1 and on (job, self, node_id, link) (label_replace(label_replace(label_replace(ha_cluster_corosync_link_connected * on (job, instance) group_left (self) label_replace(ha_cluster_corosync_node_member{local="true"}, "self", "$1", "node_id", "(.+)"), "other", "$1", "node_id", "(.+)"), "node_id", "$1", "self", "(.+)"), "self", "$1", "other", "(.+)")) == 0'
+        # Both sides label each link with the reporting node's id, as "self". The second side then swaps "self"
+        # and "node_id", so that a link is matched with the report from its other end.
+        expr: |
+          (
+            ha_cluster_corosync_link_connected
+            * on (job, instance) group_left (self)
+            label_replace(ha_cluster_corosync_node_member{local="true"}, "self", "$1", "node_id", "(.+)")
+          ) == 1
+          and on (job, self, node_id, link)
+          (
+            label_replace(
+              label_replace(
+                label_replace(
+                  ha_cluster_corosync_link_connected
+                  * on (job, instance) group_left (self)
+                  label_replace(ha_cluster_corosync_node_member{local="true"}, "self", "$1", "node_id", "(.+)"),
+                  "other", "$1", "node_id", "(.+)"
+                ),
+                "node_id", "$1", "self", "(.+)"
+              ),
+              "self", "$1", "other", "(.+)"
+            )
+          ) == 0
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -87,19 +155,35 @@ groups:
         annotations:
           summary: "link {{ $labels.link }} from {{ $labels.instance }} to {{ $labels.node }} is flapping"
       - alert: CorosyncTokenLost
-        expr: sum by (job, instance) (increase(ha_cluster_corosync_token_losses_total[15m])) - on (job, instance) (sum by (job, instance) (changes(ha_cluster_corosync_node_member[15m])) or sum by (job, instance) (ha_cluster_corosync_token_losses_total * 0)) > 2
+        expr: |
+          sum by (job, instance) (increase(ha_cluster_corosync_token_losses_total[15m]))
+          - on (job, instance) (
+            sum by (job, instance) (changes(ha_cluster_corosync_node_member[15m]))
+            or sum by (job, instance) (ha_cluster_corosync_token_losses_total * 0)
+          )
+          > 2
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} loses the token repeatedly"
           description: "There are more token losses than node failures. Packets are being lost, or corosync is not scheduled in time."
       - alert: CorosyncConfigurationDiffers
-        expr: count by (job) (count by (job, value) (count_values by (job) ("value", ha_cluster_corosync_configuration_checksum))) > 1
+        expr: |
+          count by (job) (
+            count by (job, value) (
+              count_values by (job) ("value", ha_cluster_corosync_configuration_checksum)
+            )
+          ) > 1
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "corosync's configuration is not the same on all nodes of {{ $labels.job }}"
       - alert: CorosyncExpectedVotesDiffer
-        expr: count by (job) (count by (job, value) (count_values by (job) ("value", ha_cluster_corosync_quorum_votes{type="expected_votes"}))) > 1
+        expr: |
+          count by (job) (
+            count by (job, value) (
+              count_values by (job) ("value", ha_cluster_corosync_quorum_votes{type="expected_votes"})
+            )
+          ) > 1
         for: 10m
         labels: {severity: warning}
         annotations:
