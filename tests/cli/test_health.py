@@ -132,6 +132,18 @@ async def test_no_quorum_is_critical() -> None:
     )
 
 
+@pytest.mark.parametrize("down", [(), (2, 3)], ids=["quorate", "not quorate"])
+async def test_changed_node_id_is_reported_once(down: tuple[int, ...]) -> None:
+    """The reason for a loss of quorum includes this configuration warning."""
+    async with simulated_cluster(nodes=3) as cluster:
+        cluster.kill(*down)
+        async with Observer(cluster.address(1), seconds=DEADLINE) as observer:
+            overview = await observer.read()
+    overview = replace(overview, reported=replace(overview.reported, next_node_id=4))
+    assert judged(overview, FIGURES, {}).line().count("restart corosync on node1") == 1
+    assert "unknown node 'typo'" in judged(overview, FIGURES, {}, off=["typo"]).line()
+
+
 async def test_non_voting_device_is_warning() -> None:
     async with simulated_cluster(nodes=3, device=DeviceConfig(votes=1), expected_votes=4) as cluster:
         result = await health(cluster)

@@ -119,7 +119,7 @@ def judged(
         worst = max(worst, state, key=_BY_SEVERITY.index)
         if state is HealthState.UNKNOWN:
             sentences.append(f"{figure.name} is unknown")
-        elif state is not HealthState.OK and (status.quorate or not _is_covered(figure, headline)):
+        elif state is not HealthState.OK and (status.quorate or not _is_covered(figure, status)):
             sentences.append(figure.problem)
 
     # Without the statistics, a lost token would go unnoticed.
@@ -145,9 +145,13 @@ def _without_status(overview: Overview, warning: Ranges, critical: Ranges, down:
     return Health(state, sentences, {}, warning, critical, error)
 
 
-def _is_covered(figure: Figure, quorum_loss: str) -> bool:
-    """Return whether the `quorum_loss` message already covers `figure.problem`."""
-    return figure.name in _COVERED_BY_QUORUM_LOSS or figure.problem in quorum_loss
+def _is_covered(figure: Figure, status: ClusterStatus) -> bool:
+    """Return whether the reason for the loss of quorum already covers `figure.problem`."""
+    if figure.name == "configuration":
+        # Of the configuration warnings, the reason includes only a changed node id.
+        reason_names_new_id = status.info is not None and bool(status.next_node_id)
+        return reason_names_new_id and figure.value == 1
+    return figure.name in _COVERED_BY_QUORUM_LOSS
 
 
 def _summary(status: ClusterStatus) -> str:
