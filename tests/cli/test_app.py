@@ -141,6 +141,18 @@ def test_subcommands_are_imported_lazily() -> None:
     assert python(code).stdout.splitlines()[-1] == "set()"
 
 
+@pytest.mark.parametrize("command", ["status", "links"])
+def test_json_output_does_not_import_rich(command: str) -> None:
+    code = (
+        "import sys; from votequorum_ipc.cli import main\n"
+        "try: main()\n"
+        "except SystemExit as stop: print(stop.code, 'rich' in sys.modules)"
+    )
+    with simulated_cluster_in_thread(nodes=3) as cluster:
+        result = python(code, command, "--json", "--address", cluster.address(1))
+    assert result.stdout.splitlines()[-1] == "0 False"
+
+
 def test_one_shot_commands_import_no_event_loop() -> None:
     asked = "status,setexpected 1,setvotes 1 1,cmap list,links,qdevice status,qdevice unregister"
     code = (

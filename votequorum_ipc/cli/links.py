@@ -13,7 +13,6 @@ from ..node.json_values import link_json
 from ..node.overview import observe_once
 from ..types import ClusterStatus, Link
 from .common import options, print_json_result, printable, run_without_loop, timeout_option
-from .common.tables import link_table, rendered
 
 LINK_DOWN: Final = 2
 """Exit status if at least one link is not connected."""
@@ -40,6 +39,8 @@ def command(context: click.Context, timeout: float, as_json: bool, address: str 
             }
         )
     elif links:
+        from .common.tables import link_table, rendered  # imported here because it loads rich
+
         click.echo(rendered([link_table(status, links)]))
         for remark in remarks:
             click.echo(printable(remark))

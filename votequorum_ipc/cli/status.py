@@ -31,7 +31,6 @@ from .common import (
     run_without_loop,
     seconds_option,
 )
-from .common.tables import status_text
 
 QUORATE: Final = 0
 NOT_QUORATE: Final = 2
@@ -91,6 +90,8 @@ def command(
             values["groups"] = groups
         print_json_result(values)
     else:
+        from .common.tables import status_text  # imported here because it loads rich
+
         click.echo(status_text(overview, groups))
     context.exit(exit_code(status))
 
