@@ -2,7 +2,9 @@
 
 Run this once per release, with that release on the path:
 
-    PYTHONPATH=CHECKOUT python tests/surface/pickles.py > tests/surface/pickled/REVISION.json
+    PYTHONPATH=CHECKOUT python tests/surface/pickles.py VERSION
+
+It writes `pickled/VERSION.json`, with only those pickles that no other file there contains.
 """
 
 import base64
@@ -13,6 +15,7 @@ import json
 import pickle
 import pkgutil
 import re
+import sys
 from pathlib import Path
 
 import votequorum_ipc
@@ -20,6 +23,8 @@ from votequorum_ipc.check import check, events
 from votequorum_ipc.cluster import ClusterConfig, Latency
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 from votequorum_ipc.wire import votequorum
+
+DIRECTORY = Path(__file__).with_name("pickled")
 
 CONF = """
 totem {
@@ -104,14 +109,35 @@ def encode(value):
     return base64.b64encode(pickle.dumps(value)).decode()
 
 
-def main():
-    classes = {}
+def pickles_in(path):
+    """Return the encoded pickles in a release's file."""
+    release = json.loads(path.read_text())
+    classes = [recorded["pickle"] for recorded in release["classes"].values()]
+    return [*classes, *release["examples"].values()]
+
+
+def record(path):
+    """Write the pickles that the other files in the same directory lack."""
+    known = set()
+    for other in path.parent.glob("*.json"):
+        if other != path:
+            known.update(pickles_in(other))
+
+    release = {"classes": {}, "examples": {}}
     for cls, name in public_classes().items():
         if result := placeholder(cls):
-            classes[name] = {"fields": " ".join(result[1]), "pickle": encode(result[0])}
-    encoded = {name: encode(value) for name, value in examples().items()}
-    print(json.dumps({"classes": classes, "examples": encoded}, indent=1, sort_keys=True))
+            instance, fields = result
+            encoded = encode(instance)
+            if encoded not in known:
+                release["classes"][name] = {"fields": " ".join(fields), "pickle": encoded}
+    for name, value in examples().items():
+        encoded = encode(value)
+        if encoded not in known:
+            release["examples"][name] = encoded
+    path.write_text(json.dumps(release, indent=1, sort_keys=True) + "\n")
 
 
 if __name__ == "__main__":
-    main()
+    if len(sys.argv) != 2:
+        sys.exit(__doc__)
+    record(DIRECTORY / f"{sys.argv[1]}.json")

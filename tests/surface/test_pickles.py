@@ -6,7 +6,6 @@ import dataclasses
 import json
 import pickle
 import pkgutil
-from pathlib import Path
 
 import pytest
 
@@ -14,12 +13,19 @@ from votequorum_ipc.check import check, replay
 from votequorum_ipc.cluster import Cluster, ClusterConfig, Latency
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 
-from .pickles import CONF
+from .pickles import CONF, DIRECTORY, pickles_in, record
+
+RELEASES = {path.stem: json.loads(path.read_text()) for path in sorted(DIRECTORY.glob("*.json"))}
 
 
-@pytest.fixture(params=sorted(Path(__file__).with_name("pickled").glob("*.json")), ids=lambda path: path.stem)
-def release(request):
-    return json.loads(request.param.read_text())
+def each_recorded(example):
+    """Run a test with each distinct pickle of an example, as `encoded`."""
+    cases = []
+    for version, release in RELEASES.items():
+        if example in release["examples"]:
+            cases.append(pytest.param(release["examples"][example], id=version))
+    assert cases
+    return pytest.mark.parametrize("encoded", cases)
 
 
 def load(encoded):
@@ -40,6 +46,7 @@ def check_class(name, recorded):
             assert hasattr(value, field.name), f"{field.name} has no default"
 
 
+@pytest.mark.parametrize("release", RELEASES.values(), ids=RELEASES)
 def test_public_classes_unpickle(release):
     failures = {}
     for name, recorded in release["classes"].items():
@@ -50,22 +57,31 @@ def test_public_classes_unpickle(release):
     assert failures == {}
 
 
-def test_config_pickled_by_old_release_loads(release):
-    config, latency = load(release["examples"]["config"]), load(release["examples"]["latency"])
+@each_recorded("config")
+def test_config_pickled_by_old_release_loads(encoded):
+    config = load(encoded)
     assert config == ClusterConfig.of(2, two_node=True) == copy.deepcopy(config)
+    Cluster(config).up(1)
+
+
+@each_recorded("latency")
+def test_latency_pickled_by_old_release_loads(encoded):
+    latency = load(encoded)
     assert latency == Latency(0.001, 0.002, seed=3)
-    Cluster(config, latency=latency).up(1)
+    Cluster(ClusterConfig.of(2), latency=latency).up(1)
 
 
-def test_parsed_corosync_conf_can_be_unpickled(release):
-    conf, current = load(release["examples"]["conf"]), parse_corosync_conf(CONF)
+@each_recorded("conf")
+def test_parsed_corosync_conf_can_be_unpickled(encoded):
+    conf, current = load(encoded), parse_corosync_conf(CONF)
     assert (conf.cluster, conf.keys) == (current.cluster, current.keys)
     assert conf.before_upgrade == current.before_upgrade
 
 
-def test_report_pickled_by_old_release_is_usable(release):
+@each_recorded("report")
+def test_report_pickled_by_old_release_is_usable(encoded):
     """The report must match the result of checking the same configuration again."""
-    report = load(release["examples"]["report"])
+    report = load(encoded)
     current = check(report.config)
     assert (report.exit_code, report.summary) == (current.exit_code, current.summary)
     assert [(each.name, each.outcome) for each in report.verdicts] == [
@@ -77,5 +93,18 @@ def test_report_pickled_by_old_release_is_usable(release):
         assert [step.text for step, _ in replay(report.config, story)] == [step.text for step in story]
 
 
-def test_parsed_message_unpickles(release):
-    assert load(release["examples"]["message"]).node_list[0].nodeid == 7
+@each_recorded("message")
+def test_parsed_message_unpickles(encoded):
+    assert load(encoded).node_list[0].nodeid == 7
+
+
+def test_recording_adds_only_new_pickles(tmp_path):
+    first, second = tmp_path / "1.json", tmp_path / "2.json"
+    record(first)
+    release = json.loads(first.read_text())
+    missing = release["classes"].pop("votequorum_ipc.RingId")
+    first.write_text(json.dumps(release))
+
+    record(second)
+    assert json.loads(second.read_text())["classes"] == {"votequorum_ipc.RingId": missing}
+    assert set(pickles_in(first)).isdisjoint(pickles_in(second))
