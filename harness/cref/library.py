@@ -74,10 +74,6 @@ class CHandle:
     def finalize(self) -> int:
         return self.call("finalize")
 
-    def fd_get(self) -> tuple[int, int]:
-        fd = ctypes.c_int(-1)
-        return self.call("fd_get", ctypes.byref(fd)), fd.value
-
     def dispatch(self, flags: int = CS_DISPATCH_ALL) -> int:
         """Dispatch pending events and append them to `events`. By default, this doesn't block."""
         return self.call("dispatch", ctypes.c_int(flags))

@@ -17,8 +17,6 @@ from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
-import trio
-
 from votequorum_ipc import CpgReason, Library
 
 NODES = (1, 2, 3)
@@ -208,20 +206,15 @@ class History:
             await self.each(does)
 
 
-async def run(
-    world: World, seed: int, *, burst: int, messages: int, until: float = float("inf")
-) -> tuple[int, int]:
-    """Play a history and judge it. Returns how many messages were sent, and how many steps there were.
-
-    It ends with that many messages, or at that time of the loop's clock.
-    """
+async def run(world: World, seed: int, *, burst: int, messages: int) -> None:
+    """Play a history until at least `messages` messages have been sent, and judge it."""
     async with AsyncExitStack() as stack:
         history = History(world, stack)
         try:
             for node in NODES:
                 await history.join(node)
             for word, node in plan(seed):
-                if history.sent >= messages or trio.current_time() > until:
+                if history.sent >= messages:
                     break
                 await history.each(lambda member: member.burst(burst))
                 await history.step(word, node)
@@ -230,7 +223,6 @@ async def run(
             judge(history.every)
         except AssertionError as error:
             raise AssertionError(f"seed {seed}, {history.steps}: {error}") from error
-    return history.sent, len(history.steps)
 
 
 def judge(members: Sequence[Member]) -> None:
