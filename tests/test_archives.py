@@ -214,6 +214,21 @@ def test_zipapp_runs_standalone(one_file: Path) -> None:
     assert run("exporter", "--print", "alerts") == (ROOT / "contrib/monitoring/alerts.yml").read_text()
 
 
+def test_zipapp_uses_bytecode_without_build_paths(tmp_path: Path) -> None:
+    package = tmp_path / "all" / "votequorum_ipc"
+    package.mkdir(parents=True)
+    (package / "__init__.py").touch()
+    (package / "cli.py").write_text("def main():\n    print(__file__)\n    raise ValueError\n")
+    file = tmp_path / "votequorum-ipc.pyz"
+    subprocess.run([sys.executable, ROOT / "tools/pyz.py", package.parent, file], check=True)
+
+    argv = [sys.executable, file]
+    done = subprocess.run(argv, env={"TZ": "UTC+7"}, capture_output=True, text=True, check=False)
+    assert done.stdout == f"{file}/votequorum_ipc/cli.pyc\n"
+    assert 'File "votequorum-ipc.pyz/votequorum_ipc/cli.py", line 3' in done.stderr
+    assert str(package.parent) not in done.stderr
+
+
 @pytest.mark.parametrize("unit", UNITS.values(), ids=UNITS)
 def test_systemd_units_use_bare_command_name(unit: Path) -> None:
     """systemd looks in /usr/local/bin, where pipx --global puts a command, and in /usr/bin."""
