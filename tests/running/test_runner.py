@@ -8,7 +8,7 @@ import pytest
 
 from harness.backends import TASKS, all_backends
 from harness.waiting import DEADLINE
-from votequorum_ipc._runtime.backend import sleep
+from votequorum_ipc._runtime.backend import move_on_after, sleep
 from votequorum_ipc._util.kernel import boottime
 from votequorum_ipc.running.permit import Permission
 from votequorum_ipc.running.runner import Interrupted, StopFailed, run_permitted
@@ -147,6 +147,24 @@ async def test_lock_is_kept_if_task_cannot_be_stopped() -> None:
     with pytest.raises(StopFailed):
         await permit.run(StopFailed())
     assert permit.heard == ["starts", "closed"]
+
+
+@in_each_loop
+@pytest.mark.parametrize(
+    ("error", "heard"), [(StopFailed, ["closed"]), (LookupError, ["ended for good", "closed"])]
+)
+async def test_error_during_cancellation_decides_release(error: type[Exception], heard: list[str]) -> None:
+    async def work() -> None:
+        try:
+            scope.cancel()
+            await sleep(DEADLINE)
+        finally:
+            raise error
+
+    permit = ScriptedPermit(YES)
+    with pytest.raises(error), move_on_after(DEADLINE) as scope:
+        await run_permitted(permit, work, lambda _when: None, permit.announce)
+    assert permit.heard == heard
 
 
 async def test_log_message_is_not_repeated_while_waiting() -> None:

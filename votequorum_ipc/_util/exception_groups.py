@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import sys
 from collections.abc import Iterator
 
 
@@ -10,7 +11,8 @@ from collections.abc import Iterator
 def collapse_exception_group(levels: float = 1, *, alike: bool = False) -> Iterator[None]:
     """If the block raises a group with a single exception in it, raise that exception instead.
 
-    The exception's `__cause__` is preserved.
+    The exception's `__cause__` is preserved. A `trio.Cancelled` next to an error doesn't count, and is
+    dropped: trio raises it again at the next checkpoint.
 
     Args:
         levels: The number of nested groups to unwrap, one for each internal nursery. We stop there, so that
@@ -23,9 +25,20 @@ def collapse_exception_group(levels: float = 1, *, alike: bool = False) -> Itera
         yield
     except BaseExceptionGroup as group:
         error: BaseException = group
-        while levels and isinstance(error, BaseExceptionGroup) and (alike or len(error.exceptions) == 1):
-            error = error.exceptions[0]
+        while levels and isinstance(error, BaseExceptionGroup):
+            errors = [member for member in error.exceptions if not _is_cancellation(member)]
+            members = errors or error.exceptions
+            if len(members) > 1 and not alike:
+                break
+            error = members[0]
             levels -= 1
         if error is group:
             raise
         raise error from error.__cause__
+
+
+def _is_cancellation(error: BaseException) -> bool:
+    if isinstance(error, BaseExceptionGroup):
+        return all(_is_cancellation(member) for member in error.exceptions)
+    # asyncio never puts a cancellation into a group, and its programs may not have imported trio.
+    return isinstance(error, getattr(sys.modules.get("trio"), "Cancelled", ()))
