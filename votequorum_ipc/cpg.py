@@ -24,7 +24,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterator
 from typing import Any, Final, TypeVar
 
 from ._echoes import Echoes
-from ._runtime.backend import move_on_after
+from ._runtime.backend import keep_error, move_on_after
 from ._runtime.backend_protocol import INFINITY
 from ._runtime.silence import sleep_for_daemon
 from .errors import (
@@ -194,7 +194,8 @@ class Cpg(Handle[CpgEvent]):
 
         Unread events are discarded. If the handle is still in a group, it leaves with `CpgReason.PROCDOWN`.
         The connection is closed even if this call fails or is cancelled, but in that case, each pending
-        message may be lost or may still be delivered.
+        message may be lost or may still be delivered. Like any other wait, the wait for pending messages
+        raises a cancellation even in a `finally` block. `async with` skips it if the block has failed.
 
         Raises:
             BadHandle: The handle has already been finalized; libcpg reports the same error. It is safe to
@@ -210,7 +211,7 @@ class Cpg(Handle[CpgEvent]):
             return
         try:
             await self._wait_for_delivery()
-            with move_on_after(self._close_timeout):
+            with keep_error(), move_on_after(self._close_timeout):
                 await self._retry(self._call, Call(wire.FINALIZE, wire.FINALIZE_RESPONSE))
         except CsError as error:
             with contextlib.suppress(CsError):

@@ -16,7 +16,7 @@ import warnings
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, Self, TypeVar, cast
 
-from ._runtime.backend import can_wait, checkpoint
+from ._runtime.backend import can_wait, checkpoint, checkpoint_after_close
 from ._runtime.backend_protocol import INFINITY
 from .errors import (
     BadHandle,
@@ -71,7 +71,10 @@ class _PutBack(bytes):
 
 
 class Handle(Generic[EventT]):
-    """An initialized handle. As an async context manager, it calls `finalize` on exit."""
+    """An initialized handle. As an async context manager, it calls `finalize` on exit.
+
+    If the block raises an exception, that exception propagates even if the task has been cancelled.
+    """
 
     STARTS_EVENTS: ClassVar[str | None] = None
     """The name of the method that the client must call before the daemon sends any events."""
@@ -127,13 +130,14 @@ class Handle(Generic[EventT]):
     async def finalize(self) -> None:
         """Close the connection and release all resources, even if cancelled. Pending calls raise `BadHandle`.
 
+        In a `finally` or `except` block, a cancellation doesn't replace the exception in flight.
+
         Raises:
             BadHandle: The handle has already been finalized; the C libraries report the same error. It is
                 safe to call `finalize` inside an `async with` block, though.
         """
         await self._finalize()
-        if can_wait():
-            await self._connection._backend.checkpoint()
+        await checkpoint_after_close()
 
     async def _finalize(self) -> None:
         """Like `finalize`, but not a checkpoint, so a blocking call can't time out once it is done."""
@@ -160,8 +164,8 @@ class Handle(Generic[EventT]):
         """Like `finalize`, but do nothing if the handle has already been finalized."""
         if not self._finalized:
             await self.finalize()
-        elif can_wait():
-            await checkpoint()
+        else:
+            await checkpoint_after_close()
 
     async def __aenter__(self) -> Self:
         return self

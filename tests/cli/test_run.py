@@ -146,6 +146,19 @@ def test_failed_cleanup_exits_125(cluster: SimulatedClusterProxy) -> None:
     assert done.returncode == 125
 
 
+@pytest.mark.parametrize(
+    "lock", [(), pytest.param(("--lock", "name"), marks=pytest.mark.extended)], ids=["no_lock", "lock"]
+)
+def test_failed_cleanup_on_sigterm_exits_125(cluster: SimulatedClusterProxy, lock: tuple[str, ...]) -> None:
+    shorten_timeouts(cluster)
+    options = [*lock, "--stop-within", "1", "--cleanup", "exit 4"]
+    with Run(cluster.address(1), *options, "--", "sh", "-c", "echo works; exec sleep 1000") as run:
+        run.expect_stdout("works")
+        run.send(signal.SIGTERM)
+        assert "cleanup" in run.wait_for_log("exit status 4")
+        assert run.exit_code() == 125
+
+
 def test_blocked_sigterm_is_not_inherited(cluster: SimulatedClusterProxy) -> None:
     """The parent both blocks and ignores SIGTERM."""
     shell = ["sh", "-c", "trap '' TERM; exec \"$@\"", "sh"]

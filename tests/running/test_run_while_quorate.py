@@ -22,7 +22,7 @@ from harness.waiting import DEADLINE, eventually_async
 from tests.cli.command import ENVIRONMENT
 from tests.running.support import shorten_timeouts
 from votequorum_ipc import InvalidParam, run_while_quorate
-from votequorum_ipc._runtime.backend import shielded, sleep
+from votequorum_ipc._runtime.backend import move_on_after, shielded, sleep
 from votequorum_ipc.node.failover import FailoverTimes
 from votequorum_ipc.running import coroutine
 from votequorum_ipc.running.rules import Contender
@@ -119,6 +119,37 @@ async def test_only_one_node_runs_at_a_time_with_lock(
         await eventually_async(lambda: [each.quorate for each in contenders] == [True, True])
         lock_clock.jump(2 * DEADLINE)
     assert sorted(seen) == [1, 2]
+
+
+@in_each_loop
+async def test_cancelled_holder_keeps_error(
+    cluster: SimulatedClusterProxy, lock_clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The cancellation is pending while the lock is being released."""
+    contenders: list[Contender] = []
+
+    def record_contender(*args: Any) -> Contender:
+        contenders.append(Contender(*args))
+        return contenders[-1]
+
+    async def skip_quiet_period() -> None:
+        await eventually_async(lambda: contenders and contenders[0].quorate)
+        lock_clock.jump(2 * DEADLINE)
+
+    async def run() -> None:
+        options = {"lock": "web", "stop_within": 0.1, "watchdog": False, "address": cluster.address(1)}
+        with pytest.raises(LookupError, match="mine"), move_on_after(DEADLINE) as scope:
+            await run_while_quorate(work, scope, **options)
+
+    async def work(scope: Any) -> None:
+        scope.cancel()
+        raise LookupError("mine")
+
+    monkeypatch.setattr("votequorum_ipc.running.lock.Contender", record_contender)
+    monkeypatch.setattr(FailoverTimes, "total", DEADLINE)
+    async with task_group() as group:
+        group.start(run)
+        await skip_quiet_period()
 
 
 def test_task_is_restarted_even_if_it_swallows_cancel(cluster: SimulatedClusterProxy) -> None:

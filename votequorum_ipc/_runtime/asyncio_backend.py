@@ -13,7 +13,9 @@ from __future__ import annotations
 import contextlib
 import contextvars
 import select
+import sys
 import types
+import weakref
 from collections.abc import Callable, Coroutine, Generator, Hashable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final, Self
 
@@ -30,6 +32,9 @@ else:
 
 _POLL_INTERVAL: Final = 0.02
 """How often `wait_for_any` polls if the process is out of file descriptors, in seconds."""
+
+_ANYIO_CANCEL_MESSAGE: Final = "cancel scope"
+"""Part of the message by which anyio recognizes its own `CancelledError`."""
 
 
 class _Scope:
@@ -82,6 +87,46 @@ class _Scope:
             self.cancelled_caught = exc_type is asyncio.CancelledError
         self._expired = True  # ignore cancel() calls after the block has exited
         return self.cancelled_caught
+
+
+_postponing_tasks: Final[weakref.WeakSet[asyncio.Task[Any]]] = weakref.WeakSet()
+"""The tasks that have postponed a cancellation, and haven't yielded to the event loop since."""
+
+
+class _PostponedCancellation:
+    """Catches a `CancelledError`, and cancels the task again when it next yields to the event loop.
+
+    asyncio delivers a cancellation only once. Without the second request, a caller that handles the error in
+    flight would keep running.
+    """
+
+    def __init__(self) -> None:
+        task = asyncio.current_task()
+        assert task is not None
+        self._task = task
+        self._cancelling = task.cancelling()
+        """The number of cancellation requests that we are not responsible for."""
+
+    def __enter__(self) -> None:
+        self._is_cancelled_already = isinstance(sys.exception(), asyncio.CancelledError)
+
+    def __exit__(self, exc_type: object, error: BaseException | None, traceback: object) -> bool:
+        if self._is_cancelled_already or not isinstance(error, asyncio.CancelledError):
+            return False
+        loop = self._task.get_loop()
+        _postponing_tasks.add(self._task)
+        loop.call_soon(_postponing_tasks.discard, self._task)
+        # anyio repeats its own cancellations, and ours would break through its shields.
+        if _ANYIO_CANCEL_MESSAGE not in str(error):
+            # The request may have been made before the block, and delivered inside it.
+            self._cancelling = min(self._cancelling, self._task.cancelling() - 1)
+            loop.call_soon(self._cancel_again, *error.args[:1])
+        return True
+
+    def _cancel_again(self, message: object = None) -> None:
+        # A timeout withdraws its request when the error leaves its block.
+        if self._task.cancelling() > self._cancelling and self._task.cancel(message):
+            self._task.uncancel()  # the request has been counted already
 
 
 def _complete(future: asyncio.Future[None]) -> None:
@@ -251,6 +296,7 @@ class AsyncioBackend:
     event: Final = _Event
     lock: Final = _Lock
     tasks: Final = _Tasks
+    postpone_cancellation: Final = _PostponedCancellation
     unlocked: Final = contextlib.nullcontext
     resume = staticmethod(_complete)
 
@@ -281,6 +327,7 @@ class AsyncioBackend:
         return _Scope(seconds)
 
     async def shielded(self, function: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        postpone_cancellation = _PostponedCancellation()
         task = self._shielded_task(function())
         cancelled = None
         while not task.done():
@@ -291,8 +338,16 @@ class AsyncioBackend:
             except BaseException:
                 pass  # task.result() raises it below
         if cancelled is not None and not task.cancelled():
-            raise cancelled
+            if task.exception() is None:
+                raise cancelled
+            with postpone_cancellation:
+                raise cancelled
         task.result()
+
+    def is_error_in_flight(self) -> bool:
+        # asyncio delivers a cancellation with `throw`, which resumes only the innermost coroutine. Until the
+        # task is resumed again, `sys.exception` doesn't see the exceptions that its callers are handling.
+        return sys.exception() is not None or asyncio.current_task() in _postponing_tasks
 
     async def wait_readable(self, sock: HasFileno) -> None:
         loop = asyncio.get_running_loop()

@@ -11,6 +11,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Coroutine
+from contextlib import AbstractContextManager, nullcontext
 from typing import Any, Final
 
 from .asyncio_backend import AsyncioBackend
@@ -174,6 +175,23 @@ async def checkpoint() -> None:
     await current().checkpoint()
 
 
+async def checkpoint_after_close() -> None:
+    """Like `checkpoint`, but do nothing if an exception is in flight, or unless we `can_wait`."""
+    if can_wait() and not current().is_error_in_flight():
+        await checkpoint()
+
+
+def keep_error() -> AbstractContextManager[object]:
+    """Return a context manager for cleanup code, so that a cancellation can't replace the error in flight.
+
+    If there is such an error, a cancellation only ends the block, and is delivered again at the next
+    checkpoint.
+    """
+    if can_wait() and current().is_error_in_flight():
+        return current().postpone_cancellation()
+    return nullcontext()
+
+
 def move_on_after(seconds: float) -> Scope:
     """Return a context manager that cancels its block after a timeout, like `trio.move_on_after`.
 
@@ -187,8 +205,8 @@ async def shielded(seconds: float, function: Callable[..., Coroutine[Any, Any, o
     """Run `function(*args)` for at most `seconds`, shielded from cancellation.
 
     If the caller is cancelled in the meantime, trio delivers the cancellation at the next checkpoint. Under
-    asyncio, this function raises `CancelledError` once `function` has finished. Does nothing unless we
-    `can_wait`.
+    asyncio, this function raises `CancelledError` once `function` has finished, unless that would replace an
+    error; see `keep_error`. Does nothing unless we `can_wait`.
     """
     if not can_wait():
         return
@@ -198,4 +216,5 @@ async def shielded(seconds: float, function: Callable[..., Coroutine[Any, Any, o
         with backend.move_on_after(seconds):
             await function(*args)
 
-    await backend.shielded(run_with_timeout)
+    with keep_error():
+        await backend.shielded(run_with_timeout)

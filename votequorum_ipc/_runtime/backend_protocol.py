@@ -103,7 +103,14 @@ class Backend(Protocol):
         """Run an async function, shielded from cancellation.
 
         If the caller is cancelled in the meantime, the cancellation is delivered after the function returns.
+        An exception from the function comes first.
         """
+
+    def is_error_in_flight(self) -> bool:
+        """Return whether a caller is in an `except`, `finally` or `__aexit__` because of an exception."""
+
+    def postpone_cancellation(self) -> AbstractContextManager[object]:
+        """Return a context manager that catches a cancellation, and leaves it to the next checkpoint."""
 
     def unlocked(self) -> AbstractContextManager[object]:
         """Return a context manager for running the program's own code, such as a callback.

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import contextlib
 import select
+import sys
 import threading
 import time
 from collections.abc import Callable, Coroutine, Hashable, Sequence
@@ -503,6 +504,12 @@ class BlockingBackend:
             await function()
         finally:
             run.scope = outer_scope
+
+    def is_error_in_flight(self) -> bool:
+        return sys.exception() is not None
+
+    def postpone_cancellation(self) -> contextlib.nullcontext[None]:
+        return contextlib.nullcontext()  # a timeout belongs to one call, which must report it
 
     async def wait_readable(self, sock: HasFileno) -> None:
         _block(new_poller([sock.fileno()], select.POLLIN).poll)

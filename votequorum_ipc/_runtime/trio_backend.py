@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import select
+import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from typing import TYPE_CHECKING, Any, Final
@@ -88,6 +89,12 @@ class TrioBackend:
     async def shielded(self, function: Callable[[], Coroutine[Any, Any, None]]) -> None:
         with trio.CancelScope(shield=True):
             await function()
+
+    def is_error_in_flight(self) -> bool:
+        return sys.exception() is not None
+
+    def postpone_cancellation(self) -> contextlib.suppress:
+        return contextlib.suppress(trio.Cancelled)  # the scope stays cancelled
 
     async def suspend(self, waiter: Any, suspended: dict[Any, Any]) -> None:
         def abort(_: object) -> trio.lowlevel.Abort:

@@ -15,7 +15,7 @@ import sys
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from functools import partial
 
-from .._runtime.backend import can_wait
+from .._runtime.backend import checkpoint_after_close
 from .._runtime.backend_protocol import Backend, Edges
 from .._runtime.silence import is_silence_limited, wait_for_daemon
 from ..errors import BadHandle, CsError, TooBig
@@ -443,8 +443,7 @@ class Connection:
             BadHandle: The connection belongs to another thread.
         """
         await self._lifetime.aclose()
-        if can_wait():
-            await self._backend.checkpoint()
+        await checkpoint_after_close()
 
     async def __aenter__(self) -> Connection:
         return self
