@@ -42,8 +42,6 @@ def main(quick: bool, baseline: str | None, dry_run: bool, only: tuple[str, ...]
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # Otherwise every run would compile the package.
     rounds, calls = (1, 96) if quick else (20, 960)
     rows = [row for row in ROWS if not only or row.command in only]
-    if len(os.sched_getaffinity(0)) < 2:
-        rows = [row for row in rows if not row.two_cpus]
     with daemon_with_clients(baseline) as clients:
         measured = [(row, alternate(rounds, clients.sides(row, calls))) for row in rows]
     text = table(measured, machine.description(), baseline)

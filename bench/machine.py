@@ -17,7 +17,7 @@ def description() -> str:
     version = re.search(r"version '([^']*)'", corosync)
     libqb = ctypes.c_char_p.in_dll(ctypes.CDLL("libqb.so.100"), "qb_ver_str").value or b"unknown"
     return (
-        f"{processor[1] if processor else platform.machine()}, on one CPU unless the row says otherwise; "
+        f"{processor[1] if processor else platform.machine()}, on one CPU; "
         f"Python {platform.python_version()}, trio {importlib.metadata.version('trio')}, "
         f"corosync {version[1] if version else 'unknown'}, libqb {libqb.decode()}."
     )

@@ -1,7 +1,7 @@
 """Run the clients against a private corosync, and measure the CPU time of both ends.
 
 Everything runs on one CPU. The CPU time then equals the wall time on an idle machine, and other load has
-little effect on it. The exception is `Clients.run_on_two_cpus`, which needs an idle machine.
+little effect on it.
 """
 
 from __future__ import annotations
@@ -13,7 +13,6 @@ import resource
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Final
@@ -93,17 +92,6 @@ class Clients:
         self._execute(name, command, count)
         return (cpu_time(self._daemon.pid) + cpu_time(process.pid) - before) / count / 1e3
 
-    def run_on_two_cpus(self, name: str, command: str, calls: int) -> float:
-        """Return the elapsed time per call in microseconds, with corosync on another CPU than the client."""
-        cpus = os.sched_getaffinity(0)
-        pin(self._daemon.pid, min(cpus))
-        try:
-            started = time.perf_counter()
-            self._execute(name, command, calls)
-            return (time.perf_counter() - started) / calls * 1e6
-        finally:
-            pin(self._daemon.pid, max(cpus))
-
     def _execute(self, name: str, command: str, count: int) -> None:
         process = self._running[name]
         assert process.stdin
@@ -121,14 +109,13 @@ class Clients:
 
     def sides(self, row: Row, calls: int) -> dict[str, Callable[[], float]]:
         """Return, for each column of a row, the function that measures one round."""
-        run = self.run_on_two_cpus if row.two_cpus else self.run
-        sides = {"ours": lambda: run(row.backend, row.command, calls)}
+        sides = {"ours": lambda: self.run(row.backend, row.command, calls)}
         if f"baseline {row.backend}" in self._running:
-            sides["baseline"] = lambda: run(f"baseline {row.backend}", row.command, calls)
+            sides["baseline"] = lambda: self.run(f"baseline {row.backend}", row.command, calls)
         if row.others:
-            sides["C"] = lambda: run("C", row.others, calls)
+            sides["C"] = lambda: self.run("C", row.others, calls)
         if row.others in CTYPES_COMMANDS:
-            sides["ctypes"] = lambda: run("ctypes", row.others, calls)
+            sides["ctypes"] = lambda: self.run("ctypes", row.others, calls)
         if row.tool:
             sides["tool"] = lambda: self.start(row.tool.split(), max(1, calls // CALL_DIVISORS["once"]))
         return sides

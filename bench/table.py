@@ -27,8 +27,6 @@ class Row(NamedTuple):
     """The command for the C and ctypes clients, or "" if they have none."""
     tool: str = ""
     """A corosync tool that reports the same information."""
-    two_cpus: bool = False
-    """Whether corosync runs on another CPU than the client. Such a row shows elapsed time, not CPU time."""
 
 
 ROWS: Final = (
@@ -36,8 +34,6 @@ ROWS: Final = (
     Row("`getinfo`, blocking, with `logging` at level INFO", "logging", "getinfo"),
     Row("`getinfo`, asyncio", "asyncio", "getinfo"),
     Row("`getinfo`, trio", "trio", "getinfo"),
-    Row("`getinfo`, blocking, corosync on another CPU (elapsed time)", "blocking", "getinfo", two_cpus=True),
-    Row("`getinfo`, trio, corosync on another CPU (elapsed time)", "trio", "getinfo", two_cpus=True),
     Row(f"`getinfo_all`, batch of {TASKS}, per request", "blocking", "batch"),
     Row(f"`getinfo` from {TASKS} concurrent asyncio tasks, per call", "asyncio", "tasks"),
     Row(f"`getinfo` from {TASKS} concurrent trio tasks, per call", "trio", "tasks"),
@@ -83,7 +79,7 @@ def control_spread(measured: Iterable[tuple[Row, Rounds]]) -> float:
     """
     medians = []
     for row, rounds in measured:
-        if row.others == "getinfo" and not row.two_cpus:
+        if row.others == "getinfo":
             medians.append(statistics.median(rounds["ctypes"]))
     return max(medians) / min(medians)
 

@@ -34,12 +34,11 @@ def test_benchmarks_run_in_alternating_order() -> None:
 
 
 def test_control_spread_compares_same_measurement() -> None:
-    one_cpu = ROWS[0]
+    getinfo = ROWS[0]
     measured = [
-        (one_cpu, {"ctypes": [20.0, 20.0, 90.0]}),
-        (one_cpu, {"ctypes": [30.0]}),
-        (one_cpu._replace(two_cpus=True), {"ctypes": [70.0]}),
-        (one_cpu._replace(others="connect"), {"ctypes": [6000.0]}),
+        (getinfo, {"ctypes": [20.0, 20.0, 90.0]}),
+        (getinfo, {"ctypes": [30.0]}),
+        (getinfo._replace(others="connect"), {"ctypes": [6000.0]}),
     ]
     assert control_spread(measured) == 1.5
 
