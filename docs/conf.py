@@ -28,7 +28,6 @@ root_doc = "docs/index"
 
 extensions = ["myst_parser", "sphinx.ext.autodoc", "sphinx.ext.napoleon"]
 include_patterns = [
-    "README.md",
     "docs/**.md",
     "examples/**.md",
     "fuzz/README.md",
