@@ -14,7 +14,7 @@
 #
 # Measurements and documentation:
 #
-# make coverage      run the tests with branch coverage; the report is in build/coverage/html/
+# make coverage      run the tests and check their branch coverage; the report is in build/coverage/html/
 # make bench         measure the figures of docs/performance.md and update its main table
 # make pages         check the documentation with Sphinx, without writing the site
 # make man           build only the man pages; a wheel built afterwards includes them
@@ -24,7 +24,8 @@
 #
 # make test-extended only the tests that `make test-all` adds to `make test`
 # make lowest        a subset of the tests, with the lowest versions that pyproject.toml allows
-# make model-check   the tests marked `thorough`, and 2,000 scenarios of the quorum model against corosync
+# make test-thorough the tests marked `thorough`, which `make test-all` leaves out, and longer hypothesis searches
+# make model-check   `make test-thorough`, then 2,000 scenarios of the quorum model against corosync
 # make soak          HISTORIES=10000 simulated histories (about an hour), then MINUTES=60 of faults on real nodes
 # make system-calls  inject an error into each system call of the client; half an hour to an hour
 # make staleness     measure how long a failed or partitioned node still reports quorum; about 40 minutes
@@ -72,9 +73,9 @@ LOWEST_TESTS := tests/against_corosync/test_c_headers.py tests/ipc/test_connecti
 	tests/ipc/test_waiting.py tests/cli/test_app.py tests/cli/serve/test_console.py tests/daemon/test_server.py \
 	tests/test_retry.py tests/test_types.py
 
-.PHONY: help demo test test-all test-extended tests quick lint format generate docs clean coverage bench \
-	pages man pictures lowest model-check soak system-calls staleness campaigns planted-bugs mutants compat \
-	dist deb pyz deps deps-minimal
+.PHONY: help demo test test-all test-extended test-thorough tests quick lint format generate docs clean \
+	coverage bench pages man pictures lowest model-check soak system-calls staleness campaigns planted-bugs \
+	mutants compat dist deb pyz deps deps-minimal
 
 test: tests lint
 
@@ -91,6 +92,9 @@ test-all: lint pages deps
 
 test-extended: $(VENV)/.installed deps
 	$(PYTEST) -m extended $(PYTEST_ARGS)
+
+test-thorough: $(VENV)/.installed deps
+	$(PYTEST) --thorough -m "thorough or hypothesis" $(PYTEST_ARGS)
 
 quick: $(VENV)/.installed-test
 	$(PYTEST) --quiet -m "$(QUICK_MARKERS)" $(QUICK_TESTS) $(PYTEST_ARGS)
@@ -137,16 +141,17 @@ pictures: $(VENV)/.installed-bench deps
 	$(BIN)/python -m tools.live_picture docs/live.svg
 	$(BIN)/python -m tools.monitoring.pictures
 
-# Coverage slows the tests down, so report it even if some of them time out. Some tests switch to another user,
-# who must be able to write the data.
+# Fails if a test fails, or if the total is below fail_under in pyproject.toml, but writes the report first.
+# Some tests switch to another user, who must be able to write the data.
 coverage: $(VENV)/.installed deps
 	rm -rf build/coverage
-	data=$$(mktemp -d) && trap 'rm -rf "$$data"' EXIT && chmod 1777 "$$data" && { \
-		tools/with-namespaces $(BIN)/python -m coverage run --data-file "$$data/data" \
-			-m pytest --numprocesses $(WORKERS) --dist worksteal $(PYTEST_ARGS); \
-		$(BIN)/python -m coverage combine --quiet "$$data"; }
-	$(BIN)/python -m coverage html --quiet
-	$(BIN)/python -m coverage report
+	set -e; data=$$(mktemp -d); trap 'rm -rf "$$data"' EXIT; chmod 1777 "$$data"; status=0; \
+	tools/with-namespaces $(BIN)/python -m coverage run --data-file "$$data/data" \
+		-m pytest --numprocesses $(WORKERS) --dist worksteal $(PYTEST_ARGS) || status=$$?; \
+	$(BIN)/python -m coverage combine --quiet "$$data"; \
+	$(BIN)/python -m coverage html --quiet --fail-under 0; \
+	$(BIN)/python -m coverage report; \
+	exit $$status
 
 lint: $(VENV)/.installed
 	$(BIN)/ruff check .
@@ -175,8 +180,7 @@ format: $(VENV)/.installed
 	$(BIN)/ruff check --fix .
 	$(BIN)/ruff format .
 
-model-check: $(VENV)/.installed deps
-	$(PYTEST) --thorough -m "thorough or hypothesis" $(PYTEST_ARGS)
+model-check: test-thorough
 	$(BIN)/python -m tests.check.walks $(WALKS_ARGS)
 	$(BIN)/python -m tests.against_corosync.model_check $(MODEL_CHECK_ARGS)
 

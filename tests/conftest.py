@@ -19,7 +19,7 @@ These need a real corosync, and give the test the marker `corosync`:
   start_daemon                a function that starts one node from a `Config`, for this test alone
   start_cluster               the same for a cluster
 
-Tests marked `thorough` run only with --thorough, as in `make model-check`: they repeat another test with a
+Tests marked `thorough` run only with --thorough, as in `make test-thorough`: they repeat another test with a
 larger bound, or search for new failures.
 
 If a test modifies a shared daemon, we restart the daemon for the next test, which takes half a second. On a
