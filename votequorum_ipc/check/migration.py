@@ -18,7 +18,6 @@ applied.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
@@ -26,6 +25,8 @@ from typing import Final
 from ..cluster import ClusterConfig, ConfigurationError, NodeConfig, effective_rules
 from ..cluster.config import QUORUM_OPTIONS
 from ..cluster.corosync_conf import CorosyncConf
+from ..cluster.corosync_conf.reading import mistakes_of, requirements_of
+from ..cluster.corosync_conf.remarks import Requirement
 from .descriptions import format_nodeids
 from .devices import DeviceKind
 from .failures import FailureAnalysis
@@ -89,8 +90,8 @@ def restart_warnings(old: CorosyncConf, new: CorosyncConf) -> list[str]:
     A reload checks less than a start does, so such a problem can stay hidden until the next reboot. We leave
     out anything that also applies to `old`, which the cluster is running with.
     """
-    old_warnings = set(map(_without_line_numbers, old.warnings))
-    warnings = [warning for warning in new.warnings if _without_line_numbers(warning) not in old_warnings]
+    known = {mistake.subject for mistake in mistakes_of(old)}
+    warnings = [mistake.message for mistake in mistakes_of(new) if mistake.subject not in known]
     error = startup_error(new.cluster)
     if error and error != startup_error(old.cluster):
         warnings.append(f"corosync-qdevice would fail to start with the new file: {error}")
@@ -99,25 +100,14 @@ def restart_warnings(old: CorosyncConf, new: CorosyncConf) -> list[str]:
     return warnings
 
 
-def _without_line_numbers(warning: str) -> str:
-    return re.sub(r"\bline \d+", "line", warning)
-
-
-def _new_requirements(old: CorosyncConf, new: CorosyncConf) -> Iterator[str]:
-    """Yield the startup requirements that `new` adds.
-
-    If a requirement ends with a list, as in "these hosts: a, b", we leave out the items that `old` has too.
-    """
-    old_items = {}
-    for requirement in old.not_looked_at:
-        subject, _, items = requirement.partition(": ")
-        old_items[subject] = items.split(", ")
-    for requirement in new.not_looked_at:
-        subject, _, items = requirement.partition(": ")
-        if subject not in old_items:
+def _new_requirements(old: CorosyncConf, new: CorosyncConf) -> Iterator[Requirement]:
+    """Yield the startup requirements that `new` adds, without the items that `old` has too."""
+    old_items = {requirement.subject: requirement.items for requirement in requirements_of(old)}
+    for requirement in requirements_of(new):
+        if requirement.subject not in old_items:
             yield requirement
-        elif added := [item for item in items.split(", ") if item not in old_items[subject]]:
-            yield f"{subject}: {', '.join(added)}"
+        elif added := [item for item in requirement.items if item not in old_items[requirement.subject]]:
+            yield replace(requirement, items=tuple(added))
 
 
 def plan_migration(old: CorosyncConf, new: CorosyncConf) -> Plan:

@@ -237,6 +237,10 @@ class Report:
     @property
     def summary(self) -> str:
         """The result in one line."""
+        return self._summarize(details="see below")
+
+    def _summarize(self, details: str) -> str:
+        """Return the result in one line. If there is a problem, `details` says where to read about it."""
         parts = [self._summarize_single_failures()]
         if self.verdicts_on(SPLIT_BRAIN.name, Reachability.CANNOT_HAPPEN):
             parts.append("split brain cannot happen")
@@ -246,7 +250,7 @@ class Report:
             if verdict.name != ONE_FAILURE:
                 parts.append(summarize_problem(verdict.name))
         if self.bad:
-            return "; ".join(parts) + ": see below"
+            return f"{'; '.join(parts)}: {details}"
         if self.inconclusive:
             parts.append(summarize_inconclusive(verdict.name for verdict in self.inconclusive))
         return "; ".join(parts)

@@ -34,7 +34,7 @@ def report_migration(old_file: Path, options: Options) -> int:
     if locked_out and status != EXIT_PROBLEM:
         status = EXIT_PROBLEM
         reason = f"{name_nodes(locked_out)} cannot join the cluster with the new file"
-    summary = new_report.summary.replace("see below", "run check on it for details")
+    summary = new_report._summarize(details="run check on it for details")
     if options.as_json:
         print_json(
             {

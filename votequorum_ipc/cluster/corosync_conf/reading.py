@@ -16,7 +16,7 @@ from .hints import encoding_hint
 from .keys import NUMBER, FileKey, FileKeys, ParsedFile, config_error, get_number, get_string
 from .nodes import ListedNode, read_nodes
 from .releases import MAIN, REFERENCE, Release
-from .remarks import file_warnings, host_dependencies, quorum_warnings, root_cause
+from .remarks import Mistake, Requirement, file_mistakes, host_dependencies, quorum_warnings, root_cause
 from .sections import LOGGER, LOGGING, Choice, KeyTypes, is_known
 from .totem import check_totem, crypto
 
@@ -126,9 +126,9 @@ def parse_corosync_conf(text: str | bytes, release: Release = REFERENCE) -> Coro
         uids=_values_of(parsed, "uidgid.uid"),
         gids=_values_of(parsed, "uidgid.gid"),
         ignored=tuple(dict.fromkeys(_ignored_by_simulator(parsed))),
-        warnings=tuple(file_warnings(parsed, nodes, cluster)),
+        warnings=tuple(mistake.message for mistake in file_mistakes(parsed, nodes, cluster)),
         absent=tuple(absent),
-        not_looked_at=tuple(host_dependencies(parsed, nodes)),
+        not_looked_at=tuple(map(str, host_dependencies(parsed, nodes))),
         text=text,
         release=release,
     )
@@ -139,6 +139,17 @@ def running_conf(keys: Mapping[str, Value]) -> CorosyncConf:
     entries = {name: FileKey(value, 0) for name, value in keys.items() if isinstance(value, (int, str))}
     cluster = _cluster_config(entries, read_nodes(entries))
     return CorosyncConf(cluster=cluster, ipc_type=None, warnings=tuple(quorum_warnings(entries, cluster)))
+
+
+def mistakes_of(conf: CorosyncConf) -> list[Mistake]:
+    """Return the data behind `conf.warnings`. `conf` must have been read from a file."""
+    return list(file_mistakes(*_parse_and_validate(conf.text, conf.release)))
+
+
+def requirements_of(conf: CorosyncConf) -> list[Requirement]:
+    """Return the data behind `conf.not_looked_at`. `conf` must have been read from a file."""
+    parsed, nodes, _ = _parse_and_validate(conf.text, conf.release)
+    return list(host_dependencies(parsed, nodes))
 
 
 def _parse_and_validate(text: bytes, release: Release) -> tuple[ParsedFile, list[ListedNode], ClusterConfig]:

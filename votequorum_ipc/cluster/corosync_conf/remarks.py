@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from difflib import get_close_matches
 from typing import Final
 
@@ -23,13 +24,39 @@ _COMMENT_OR_QUOTE: Final = re.compile(r"\s#|^[\"']")
 _DEFAULT_KEYFILE: Final = "/etc/corosync/authkey"
 
 
-def file_warnings(parsed: ParsedFile, nodes: Sequence[ListedNode], cluster: ClusterConfig) -> Iterator[str]:
-    """Yield all warnings about a file. Likely root causes come first."""
+@dataclass(frozen=True)
+class Mistake:
+    """A likely mistake in a file."""
+
+    message: str
+    subject: Hashable
+    """Identifies the mistake without line numbers, so that we can recognize it in an edited file."""
+
+
+@dataclass(frozen=True)
+class Requirement:
+    """A condition for starting corosync that can only be checked on the nodes themselves."""
+
+    subject: str
+    items: tuple[str, ...] = ()
+    """The hosts, users or files that the subject refers to, if it introduces a list."""
+
+    def __str__(self) -> str:
+        """Return a phrase that you can list under a heading such as "Not checked"."""
+        if not self.items:
+            return self.subject
+        return f"{self.subject}: {', '.join(self.items)}"
+
+
+def file_mistakes(
+    parsed: ParsedFile, nodes: Sequence[ListedNode], cluster: ClusterConfig
+) -> Iterator[Mistake]:
+    """Yield all likely mistakes in a file. Likely root causes come first."""
     yield from _ignored_key_warnings(parsed)
     yield from _nodelist_warnings(parsed)
     yield from _value_warnings(parsed)
-    yield from quorum_warnings(parsed.entries, cluster)
-    yield from _node_warnings(nodes)
+    for message in (*quorum_warnings(parsed.entries, cluster), *_node_warnings(nodes)):
+        yield Mistake(message, subject=message)  # These messages have no line numbers.
 
 
 def root_cause(error: ConfigurationError, parsed: ParsedFile) -> str:
@@ -44,19 +71,22 @@ def root_cause(error: ConfigurationError, parsed: ParsedFile) -> str:
     openings = parsed.openings
     if error.line:
         openings = [opening for opening in openings if opening.line < error.line]
-    return _unclosed_section(openings)
+    unclosed = _unclosed_section(openings)
+    return unclosed.message if unclosed else ""
 
 
-def _unclosed_section(openings: Sequence[Opening]) -> str:
-    """Describe the first section that seems to be missing its closing brace. Return "" if there is none."""
+def _unclosed_section(openings: Sequence[Opening]) -> Mistake | None:
+    """Find the first section that seems to be missing its closing brace."""
     opened_at: dict[str, int] = {}
     for line, section in openings:
         parent = section.rpartition(".")[0]
         if parent in opened_at and _is_nested_too_deeply(section):
             name = parent.rpartition(".")[2]
-            return f"the {name} section opened on line {opened_at[parent]} is not closed before line {line}"
+            start = opened_at[parent]
+            message = f"the {name} section opened on line {start} is not closed before line {line}"
+            return Mistake(message, subject=("unclosed", parent))
         opened_at[section] = line
-    return ""
+    return None
 
 
 def _is_nested_too_deeply(section: str) -> bool:
@@ -102,26 +132,31 @@ def _node_warnings(nodes: Sequence[ListedNode]) -> Iterator[str]:
         )
 
 
-def _value_warnings(parsed: ParsedFile) -> Iterator[str]:
+def _value_warnings(parsed: ParsedFile) -> Iterator[Mistake]:
     """Yield a warning for each value that contains a comment or starts with a quote."""
     for setting in parsed.settings:
         # The values of exec_* are command lines, which may legitimately contain '#' and quotes.
         if not _COMMENT_OR_QUOTE.search(setting.value) or setting.key.startswith("exec_"):
             continue
         if is_known(setting.section, setting.key):
-            yield f"line {setting.line}: {value_hint(setting.value)}"
+            yield _mistake_on_line(setting.line, value_hint(setting.value))
 
 
-def _nodelist_warnings(parsed: ParsedFile) -> Iterator[str]:
+def _nodelist_warnings(parsed: ParsedFile) -> Iterator[Mistake]:
     lines = [opening.line for opening in parsed.openings if opening.section == "nodelist"]
     for line in lines[1:]:
-        yield (
-            f"line {line}: a second nodelist section overwrites the nodes in the first, because corosync "
-            "starts numbering the nodes from 0 again; merge the two sections"
+        yield _mistake_on_line(
+            line,
+            "a second nodelist section overwrites the nodes in the first, because corosync "
+            "starts numbering the nodes from 0 again; merge the two sections",
         )
 
 
-def _ignored_key_warnings(parsed: ParsedFile) -> Iterator[str]:
+def _mistake_on_line(line: int, description: str) -> Mistake:
+    return Mistake(f"line {line}: {description}", subject=description)
+
+
+def _ignored_key_warnings(parsed: ParsedFile) -> Iterator[Mistake]:
     """Yield a warning for each misspelled or misplaced key, then one that lists all other unknown names."""
     unknown: dict[str, int] = {}
     unclosed = _unclosed_section(parsed.openings)
@@ -140,13 +175,13 @@ def _ignored_key_warnings(parsed: ParsedFile) -> Iterator[str]:
             continue
         hint = _unknown_key_hint(setting)
         if hint:
-            yield f"line {setting.line}: {setting.path} has no effect: {hint}"
+            yield _mistake_on_line(setting.line, f"{setting.path} has no effect: {hint}")
         else:
             unknown.setdefault(setting.path, setting.line)
 
     if unknown:
         listed = ", ".join(f"{path} (line {line})" for path, line in unknown.items())
-        yield f"corosync ignores these unknown names: {listed}"
+        yield Mistake(f"corosync ignores these unknown names: {listed}", subject=frozenset(unknown))
 
 
 def _unknown_key_hint(setting: Setting) -> str:
@@ -167,30 +202,27 @@ def _unknown_key_hint(setting: Setting) -> str:
     return ""
 
 
-def host_dependencies(parsed: ParsedFile, nodes: Sequence[ListedNode]) -> Iterator[str]:
-    """Yield the startup requirements that can only be checked on the nodes themselves.
-
-    Each item is a phrase that you can list under a heading such as "Not checked".
-    """
-    yield "whether each node's addresses are configured on an interface"
-    yield "the files in the uidgid.d directory next to this file"
+def host_dependencies(parsed: ParsedFile, nodes: Sequence[ListedNode]) -> Iterator[Requirement]:
+    """Yield the startup requirements that can only be checked on the nodes themselves."""
+    yield Requirement("whether each node's addresses are configured on an interface")
+    yield Requirement("the files in the uidgid.d directory next to this file")
 
     host_names = []
     for node in nodes:
         host_names += node.host_names
     if host_names:
-        yield f"the IP addresses of these hosts: {_join_unique(host_names)}"
+        yield Requirement("the IP addresses of these hosts", _unique(host_names))
     without_address = [str(node) for node in nodes if 0 not in node.links and not node.startup_error]
     if without_address:
-        listed = ", ".join(without_address)
-        yield f"whether each node that has no ring0_addr is named after its host: {listed}"
+        subject = "whether each node that has no ring0_addr is named after its host"
+        yield Requirement(subject, tuple(without_address))
     yield from _file_and_user_dependencies(parsed)
 
 
-def _file_and_user_dependencies(parsed: ParsedFile) -> Iterator[str]:
+def _file_and_user_dependencies(parsed: ParsedFile) -> Iterator[Requirement]:
     entries = parsed.entries
     if crypto(entries, parsed.release) != ("none", "none") and "totem.key" not in entries:
-        yield f"the key file {get_string(entries, 'totem.keyfile') or _DEFAULT_KEYFILE}"
+        yield Requirement(f"the key file {get_string(entries, 'totem.keyfile') or _DEFAULT_KEYFILE}")
 
     users = []
     log_files = []
@@ -200,14 +232,14 @@ def _file_and_user_dependencies(parsed: ParsedFile) -> Iterator[str]:
         elif setting.key == "logfile" and setting.path.startswith("logging"):
             log_files.append(setting.value)
     if users:
-        yield f"whether these users and groups exist: {_join_unique(users)}"
+        yield Requirement("whether these users and groups exist", _unique(users))
     if log_files:
-        yield f"write access to these log files: {_join_unique(log_files)}"
+        yield Requirement("write access to these log files", _unique(log_files))
 
     state_dir = get_string(entries, "system.state_dir")
     if state_dir:
-        yield f"the directory {state_dir}"
+        yield Requirement(f"the directory {state_dir}")
 
 
-def _join_unique(items: Iterable[str]) -> str:
-    return ", ".join(dict.fromkeys(items))
+def _unique(items: Iterable[str]) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(items))
