@@ -72,6 +72,25 @@ def test_key_from_newer_release_warns() -> None:
     assert parse_corosync_conf(conf("ip_dscp: 46"), MAIN).warnings == ()
 
 
+@pytest.mark.parametrize(
+    ("totem", "is_too_short"),
+    [
+        ("token: 399", True),
+        ("token: 400", False),
+        ("interface {\nknet_ping_timeout: 199\n}", True),
+        ("token: 300\ninterface {\nknet_ping_timeout: 200\n}", False),
+        ("interface {\nknet_pong_count: 16\n}", True),
+        ("token: 300\ntransport: udpu", False),
+    ],
+)
+def test_short_link_timeout_warns_from_3_1_8(totem: str, is_too_short: bool) -> None:
+    before, after = (parse_corosync_conf(conf(totem), release(version)) for version in ("3.1.7", "3.1.8"))
+    assert before.warnings == ()
+    assert ("knet 1.27" in before.before_upgrade) == is_too_short
+    assert ["knet 1.27" in warning for warning in after.warnings] == [True] * is_too_short
+    assert "knet 1.27" not in after.before_upgrade
+
+
 def test_future_version_is_treated_as_main_branch() -> None:
     assert (release("3.1.7"), release("3.1.11"), release("4.0")) == (REFERENCE, MAIN, MAIN)
 

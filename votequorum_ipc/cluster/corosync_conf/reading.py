@@ -15,8 +15,16 @@ from ..rules import effective_rules
 from .hints import encoding_hint
 from .keys import NUMBER, FileKey, FileKeys, ParsedFile, config_error, get_number, get_string
 from .nodes import ListedNode, read_nodes
-from .releases import MAIN, REFERENCE, Release
-from .remarks import Mistake, Requirement, file_mistakes, host_dependencies, quorum_warnings, root_cause
+from .releases import MAIN, REFERENCE, STRICT_PING_TIMERS, Release
+from .remarks import (
+    Mistake,
+    Requirement,
+    file_mistakes,
+    host_dependencies,
+    link_warnings,
+    quorum_warnings,
+    root_cause,
+)
 from .sections import LOGGER, LOGGING, Choice, KeyTypes, is_known
 from .totem import check_totem, crypto
 
@@ -78,16 +86,19 @@ class CorosyncConf:
         if not self.text:
             return ""
         try:
-            parsed, _, _ = _parse_and_validate(self.text, MAIN)
+            parsed, nodes, _ = _parse_and_validate(self.text, MAIN)
         except ConfigurationError as error:
             return f"corosync will not start with this file: {error}"
-        if crypto(parsed.entries, self.release) == crypto(parsed.entries, MAIN):
-            return ""
-        return (
-            "corosync will enable encryption by default, so upgraded nodes won't be able to communicate with "
-            "the others; set 'crypto_cipher: aes256' and 'crypto_hash: sha256', and give all nodes the same "
-            "key"
-        )
+        advice = []
+        if crypto(parsed.entries, self.release) != crypto(parsed.entries, MAIN):
+            advice.append(
+                "corosync will enable encryption by default, so upgraded nodes won't be able to communicate "
+                "with the others; set 'crypto_cipher: aes256' and 'crypto_hash: sha256', and give all nodes "
+                "the same key"
+            )
+        if self.release < STRICT_PING_TIMERS:  # Otherwise, these are among the warnings.
+            advice.extend(link_warnings(parsed.entries, nodes))
+        return "; ".join(advice)
 
     @property
     def keys(self) -> dict[str, Value]:

@@ -23,6 +23,9 @@ MAIN: Final[Release] = (3, 2)
 NO_BREAK_SPACE: Final[Release] = (3, 1, 8)
 """The first release that treats the byte 0xA0 as whitespace."""
 
+STRICT_PING_TIMERS: Final[Release] = (3, 1, 8)
+"""The first release that exits at startup if knet rejects a link's ping timers."""
+
 FLAT_SECTIONS: Final[Release] = (3, 1, 10)
 """The first release with the reworked parser.
 

@@ -13,15 +13,18 @@ from ...types import TieBreaker
 from ..config import PROVIDER, ClusterConfig, ConfigurationError
 from ..options import TIE_BREAKER, TIE_BREAKER_NODE
 from .hints import value_hint
-from .keys import FileKeys, ParsedFile, get_number, get_string
+from .keys import FileKeys, ParsedFile, get_number, get_string, get_string_or
 from .lines import Opening, Setting
 from .nodes import ListedNode
+from .releases import STRICT_PING_TIMERS
 from .sections import KNOWN_KEYS, first_release, is_known, is_section
+from .timers import link_timeout
 from .totem import crypto
 
 _SIMILARITY_CUTOFF: Final = 0.8
 _COMMENT_OR_QUOTE: Final = re.compile(r"\s#|^[\"']")
 _DEFAULT_KEYFILE: Final = "/etc/corosync/authkey"
+_MIN_LINK_TIMEOUT_MS: Final = 200
 
 
 @dataclass(frozen=True)
@@ -55,7 +58,10 @@ def file_mistakes(
     yield from _ignored_key_warnings(parsed)
     yield from _nodelist_warnings(parsed)
     yield from _value_warnings(parsed)
-    for message in (*quorum_warnings(parsed.entries, cluster), *_node_warnings(nodes)):
+    messages = [*quorum_warnings(parsed.entries, cluster), *_node_warnings(nodes)]
+    if parsed.release >= STRICT_PING_TIMERS:
+        messages += link_warnings(parsed.entries, nodes)
+    for message in messages:
         yield Mistake(message, subject=message)  # These messages have no line numbers.
 
 
@@ -111,6 +117,21 @@ def quorum_warnings(entries: FileKeys, cluster: ClusterConfig) -> Iterator[str]:
         )
     if cluster.device is None and any(name.startswith("quorum.device.") for name in entries):
         yield "quorum.device has no model: votequorum ignores the whole section"
+
+
+def link_warnings(entries: FileKeys, nodes: Sequence[ListedNode]) -> Iterator[str]:
+    """Yield a warning for each link whose timeout is too short for recent versions of knet."""
+    if get_string_or(entries, "totem.transport", "knet") != "knet":
+        return
+    node_counts = Counter(link for node in nodes for link in node.links)
+    for link in sorted(node_counts):
+        timeout = link_timeout(entries, link, node_counts[0])
+        if timeout < _MIN_LINK_TIMEOUT_MS:
+            yield (
+                f"with knet 1.27 or later, corosync will not start, because the timeout of link {link} is "
+                f"{timeout} ms; knet_ping_timeout must be at least {_MIN_LINK_TIMEOUT_MS} ms, and defaults "
+                "to the token timeout divided by knet_pong_count"
+            )
 
 
 def _node_warnings(nodes: Sequence[ListedNode]) -> Iterator[str]:

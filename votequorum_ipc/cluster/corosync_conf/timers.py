@@ -24,9 +24,7 @@ def check_timers(entries: FileKeys, node_count: int) -> None:
         # corosync treats 0 as "use the default".
         return get_number(entries, f"totem.{key}", 0) or default
 
-    token = value("token", 3000)
-    if node_count > 2:
-        token += (node_count - 2) * get_number(entries, "totem.token_coefficient", 650)
+    token = _token_timeout(entries, node_count)
     overflows = token > MAX_UINT32
     token &= MAX_UINT32
     retransmit_count = value("token_retransmits_before_loss_const", 4)
@@ -57,6 +55,20 @@ def check_timers(entries: FileKeys, node_count: int) -> None:
             if overflows and key in ("token", "token_retransmit"):
                 error.remedy = "token + (nodes - 2) * token_coefficient overflows 32 bits; use smaller values"
             raise error
+
+
+def link_timeout(entries: FileKeys, link: int, node_count: int) -> int:
+    """Return a knet link's effective `knet_ping_timeout`, in milliseconds."""
+    prefix = f"totem.interface.{link}."
+    token = _token_timeout(entries, node_count) & MAX_UINT32
+    pong_count = get_number(entries, prefix + "knet_pong_count", 0) or 2
+    return get_number(entries, prefix + "knet_ping_timeout", 0) or token // pong_count
+
+
+def _token_timeout(entries: FileKeys, node_count: int) -> int:
+    """Return the token timeout before corosync truncates it to 32 bits."""
+    token = get_number(entries, "totem.token", 0) or 3000
+    return token + max(0, node_count - 2) * get_number(entries, "totem.token_coefficient", 650)
 
 
 def _too_short(entries: FileKeys, key: str, name: str, milliseconds: int, minimum: int) -> ConfigurationError:
