@@ -50,6 +50,7 @@ def run_from(tmp_path, old, new, *options):
 
 
 THREE = named(conf(3))
+HEARTBEAT = with_totem(THREE, "heartbeat_failures_allowed: 2")
 
 PLANS = {
     "timer": (THREE, with_totem(THREE, "token: 5000"), [RELOAD]),
@@ -58,6 +59,9 @@ PLANS = {
     "node names": (conf(3), THREE, [RELOAD]),
     "encryption": (THREE, with_totem(THREE, "secauth: on"), [RELOAD]),
     "link priority": (THREE, with_totem(THREE, *interface(0, "knet_link_priority: 5")), [RELOAD]),
+    "heartbeat": (THREE, HEARTBEAT, [RELOAD, ROLLING]),
+    "timer of the heartbeat": (HEARTBEAT, with_totem(HEARTBEAT, "token: 4000"), [RELOAD, ROLLING]),
+    "other timer with a heartbeat": (HEARTBEAT, with_totem(HEARTBEAT, "join: 100"), [RELOAD]),
     "link mode": (THREE, with_totem(THREE, "link_mode: active"), [RELOAD, ROLLING]),
     "scheduler": (THREE, THREE + "system {\nsched_rr: no\n}\n", [RELOAD, ROLLING]),
     "wait_for_all": (conf(3), conf(3, "wait_for_all: 1"), [RELOAD, ROLLING]),
@@ -187,6 +191,55 @@ def test_explicit_default_values_need_no_migration(text):
 def test_migration_picks_unused_port_for_new_link():
     """The temporary link in a migration plan avoids the ports of the old and new configurations."""
     assert "and mcastport 5407;" in plan(THREE, port(THREE, 5406)).steps[0].text
+
+
+FIXED_PINGS = with_totem(THREE, *interface(0, "knet_ping_interval: 500", "knet_ping_timeout: 1000"))
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "twice"),
+    [
+        (with_totem(THREE, "token: 30000"), THREE, [True]),
+        (THREE, with_totem(THREE, "token_coefficient: 0"), [True]),
+        (conf(3), conf(5), [True, False, True, False]),
+        (two_links(conf(3)), THREE.replace("ring0_addr: 10.0", "ring1_addr: 10.1"), [True]),
+        (THREE, two_links(conf(3)), [False]),
+        (THREE, with_totem(THREE, "consensus: 9000"), [False]),
+        (conf(1), conf(2), [False, False]),
+        (FIXED_PINGS, with_totem(FIXED_PINGS, "token: 5000"), [False]),
+        (udpu(THREE), udpu(with_totem(THREE, "token: 5000")), [False]),
+    ],
+)
+def test_new_token_timeout_needs_two_reloads(old, new, twice):
+    assert ["twice" in step.text for step in plan(old, new).steps] == twice
+
+
+def with_votes(*votes):
+    text = conf(len(votes))
+    for nodeid, count in enumerate(votes, 1):
+        text = text.replace(f"nodeid: {nodeid}\n", f"nodeid: {nodeid}\nquorum_votes: {count}\n")
+    return text
+
+
+@pytest.mark.parametrize(
+    ("votes", "warns"), [((10, 10, 10), True), ((1, 1, 4), True), ((1, 1, 3), False), ((1, 1, 1, 3), False)]
+)
+def test_large_change_of_votes_warns(votes, warns):
+    for files in ((conf(3), with_votes(*votes)), (with_votes(*votes), conf(3))):
+        assert any("can lose quorum for a moment" in warning for warning in plan(*files).warnings) == warns
+
+
+@pytest.mark.parametrize(("token", "warns"), [(4000, False), (20000, True)])
+def test_long_token_with_heartbeat_warns(token, warns):
+    warnings = plan(HEARTBEAT, with_totem(HEARTBEAT, f"token: {token}")).warnings
+    assert any("keep losing the token" in warning for warning in warnings) == warns
+
+
+def test_preconditions_precede_the_steps(tmp_path):
+    lines = run_from(tmp_path, conf(3), with_votes(10, 10, 10)).stdout.splitlines()
+    assert lines[1].startswith("warning: the cluster can lose quorum")
+    assert lines[2].startswith("first make sure that all nodes are up")
+    assert lines[3].startswith("   1. ")
 
 
 def quorum_in_the_model(old, new):

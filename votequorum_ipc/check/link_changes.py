@@ -66,6 +66,10 @@ class LinkChanges:
     def __bool__(self) -> bool:
         return bool(self._modified or self._added or self._removed)
 
+    def keeps(self, link: int) -> bool:
+        """Return whether a link exists throughout the change."""
+        return link in self._unchanged
+
     def steps(self) -> list[str] | None:
         """Return the steps that must be taken before the new file can be reloaded.
 

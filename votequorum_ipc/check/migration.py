@@ -33,11 +33,24 @@ from .failures import FailureAnalysis
 from .healthy_cluster import HealthyCluster
 from .link_changes import LinkChanges, moved_links
 from .qdevice_keys import device_kind, startup_error
-from .settings import Method, differing_keys, effective_settings, link_numbers, method_for
+from .settings import (
+    Method,
+    derives_ping_timers,
+    differing_keys,
+    effective_settings,
+    heartbeat_timeout,
+    link_numbers,
+    method_for,
+    token_timeout,
+)
 
 NO_QUORUM: Final = -1
 
 _RELOAD: Final = "then run 'corosync-cfgtool -R' on a running node"
+_RELOAD_TWICE: Final = (
+    "then run 'corosync-cfgtool -R' twice on a running node: "
+    "a reload derives knet's ping timers from the previous token timeout"
+)
 _WAIT_FOR_ALL: Final = "quorum.wait_for_all"
 
 
@@ -139,7 +152,16 @@ class _Planner:
         self._steps: list[Step] = []
         self._tracked = _total_votes(self._old) if _tracks(self._old) else 0
         """The expected votes that the nodes have stored, or 0. Neither a reload nor a restart lowers them."""
-        self._tracking_file = f"{effective_settings(new)['system.state_dir']!s}/ev_tracking"
+        self._new_settings = effective_settings(new)
+        self._tracking_file = f"{self._new_settings['system.state_dir']!s}/ev_tracking"
+        self._derives_ping_timers = derives_ping_timers(new)
+        self._token: int | None = token_timeout(effective_settings(old), _nodes_on_link_0(self._old))
+        """The token timeout that the running nodes use, or None if we don't know it."""
+        self._old_heartbeat = heartbeat_timeout(old)
+        self._new_heartbeat = heartbeat_timeout(new)
+        self._loaded = self._old
+        """The configuration as of the last reload."""
+        self._votes_can_dip = False
 
     def plan(self) -> Plan:
         if reason := self._reason_for_full_stop():
@@ -196,6 +218,17 @@ class _Planner:
         return Plan(tuple(steps))
 
     def _warnings(self) -> Iterator[str]:
+        if self._votes_can_dip:
+            yield (
+                "the cluster can lose quorum for a moment during the reload, because the nodes announce "
+                "their new votes one at a time; to avoid that, change the votes in smaller steps"
+            )
+        if 0 < self._old_heartbeat <= int(self._new_settings["totem.hold"]):
+            yield (
+                "the nodes will keep losing the token until all have restarted, because their heartbeat "
+                "timeout is too short for the new timers; to avoid that, first remove "
+                "heartbeat_failures_allowed, with a plan of its own"
+            )
         if self._expects_too_many_votes():
             yield (
                 f"corosync will keep expecting {self._tracked} votes instead of {_total_votes(self._new)}, "
@@ -234,6 +267,8 @@ class _Planner:
         for text in self._links.steps() or ():
             self._add_step(text)
         self._has_old_links = False
+        if not self._links.keeps(0):
+            self._token = None  # It depends on the number of nodes on link 0.
 
     def _replace_nodes(self) -> None:
         matched = {node.nodeid for node in self._successors.values()}
@@ -309,7 +344,16 @@ class _Planner:
         file = "the new file"
         if exceptions:
             file += f" (but {' and '.join(exceptions)})"
-        self._add_step(f"install {file} on {targets}, {_RELOAD}", absent=absent, device_runs=device_runs)
+        reload = _RELOAD
+        token = token_timeout(self._new_settings, _nodes_on_link_0(self._current))
+        if token != self._token and self._derives_ping_timers:
+            # If a link's timeout stayed above the token timeout, knet would fail over too late.
+            reload = _RELOAD_TWICE
+        self._token = token
+        if _votes_can_dip(self._loaded, self._current, device_runs=device_runs):
+            self._votes_can_dip = True
+        self._loaded = self._current
+        self._add_step(f"install {file} on {targets}, {reload}", absent=absent, device_runs=device_runs)
 
     def _differences_from_new_file(self) -> list[str]:
         differences = []
@@ -355,6 +399,8 @@ class _Planner:
         # need a restart if the reload leaves it with the wrong value.
         if _waits_for_all(self._reloaded) != _waits_for_all(self._new):
             keys.append(_WAIT_FOR_ALL)
+        if self._old_heartbeat != self._new_heartbeat:
+            keys.append("the heartbeat timeout")
         return keys
 
     def _rolling_restart(self, keys: Sequence[str]) -> None:
@@ -372,6 +418,10 @@ def _with_startup_options(config: ClusterConfig, source: ClusterConfig) -> Clust
     """Return `config`, but take the options that corosync only reads at startup from `source`."""
     startup = {option.name: getattr(source, option.name) for option in QUORUM_OPTIONS if option.at_start}
     return replace(config, **startup)
+
+
+def _nodes_on_link_0(config: ClusterConfig) -> int:
+    return sum(0 in node.links for node in config.nodes)
 
 
 def _device_program(config: ClusterConfig) -> str:
@@ -395,6 +445,22 @@ def _total_votes(config: ClusterConfig, absent: Collection[int] = ()) -> int:
     """Return the votes of the running nodes and the device."""
     node_votes = sum(node.votes for node in config.nodes if node.nodeid not in absent)
     return node_votes + (effective_rules(config).device_votes or 0)
+
+
+def _votes_can_dip(before: ClusterConfig, after: ClusterConfig, *, device_runs: bool) -> bool:
+    """Return whether a reload that changes the votes of running nodes can interrupt quorum.
+
+    In the worst case, a node counts the lower votes of each peer, but the higher expected votes.
+    """
+    running = set(before.nodeids).intersection(after.nodeids)
+    votes = [(before.node(nodeid).votes, after.node(nodeid).votes) for nodeid in running]
+    if all(old == new for old, new in votes):
+        return False
+    lowest = sum(map(min, votes))
+    if device_runs:
+        lowest += min(effective_rules(config).device_votes or 0 for config in (before, after))
+    expected = max(config.expected_votes or _total_votes(config) for config in (before, after))
+    return 2 * lowest <= expected
 
 
 def _waits_for_all(config: ClusterConfig) -> bool:

@@ -191,6 +191,38 @@ def link_numbers(config: ClusterConfig) -> set[int]:
     return links
 
 
+def token_timeout(settings: Settings, node_count: int) -> int:
+    """Return the token timeout in milliseconds, if `node_count` nodes have an address on link 0."""
+    extra = max(0, node_count - 2) * int(settings["totem.token_coefficient"])
+    return (int(settings["totem.token"]) + extra) & MAX_UINT32
+
+
+def heartbeat_timeout(conf: CorosyncConf) -> int:
+    """Return the heartbeat timeout in milliseconds, or 0 if the heartbeat is disabled.
+
+    corosync only computes it at startup (`totemsrp_initialize` in exec/totemsrp.c), although a reload updates
+    its inputs in `runtime.config`.
+    """
+    settings = effective_settings(conf)
+    failures = int(settings["totem.heartbeat_failures_allowed"])
+    timeout = failures * int(settings["totem.token_retransmit"]) + int(settings["totem.max_network_delay"])
+    if not failures or timeout >= token_timeout(settings, len(conf.cluster.nodes)):
+        return 0
+    return timeout
+
+
+def derives_ping_timers(conf: CorosyncConf) -> bool:
+    """Return whether the file leaves it to corosync to derive a knet ping timer from the token timeout."""
+    settings = effective_settings(conf)
+    if settings["totem.transport"] != "knet":
+        return False
+    for link in link_numbers(conf.cluster):
+        for timer in ("knet_ping_interval", "knet_ping_timeout"):
+            if not settings.get(f"totem.interface.{link}.{timer}"):
+                return True
+    return False
+
+
 def canonical_address(address: str) -> str:
     """Return the standard spelling of an IP address. Host names are returned unchanged."""
     try:
@@ -235,8 +267,7 @@ def _resolve_transport(settings: Settings) -> None:
 def _resolve_timers(settings: Settings, node_count: int) -> None:
     for key, default in _NONZERO_TOTEM_DEFAULTS.items():
         _set_default_if_zero(settings, key, default)
-    token = int(settings["totem.token"]) + max(0, node_count - 2) * int(settings["totem.token_coefficient"])
-    token &= MAX_UINT32
+    token = token_timeout(settings, node_count)
     attempts = int(settings["totem.token_retransmits_before_loss_const"])
     retransmit = _set_default_if_zero(settings, "totem.token_retransmit", int(token / (attempts + 0.2)))
     _set_default_if_zero(settings, "totem.hold", int(retransmit * 0.8 - 10))

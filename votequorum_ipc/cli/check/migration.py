@@ -50,13 +50,15 @@ def report_migration(old_file: Path, options: Options) -> int:
         return status
 
     click.echo(_headline(plan))
-    for number, step in enumerate(plan.steps, 1):
-        click.echo(f"{number:4}. {printable(step.text)}")
-        click.echo(f"      {step.state}")
     for key in plan.not_checked:
         click.echo(f"not checked: {printable(key)}")
     for warning in warnings:
         click.echo(f"warning: {printable(warning)}")
+    if plan.steps:
+        click.echo("first make sure that all nodes are up: one that is down counts as a failure in each step")
+    for number, step in enumerate(plan.steps, 1):
+        click.echo(f"{number:4}. {printable(step.text)}")
+        click.echo(f"      {step.state}")
     click.echo(f"new configuration: {summary}")
     print_exit_reason(status, reason)
     return status
