@@ -29,7 +29,6 @@ from .timers import check_timers
 _MAX_LINK: Final = 7
 _MAX_KNET_NODEID: Final = 65_535
 _MIN_KEY_BYTES: Final = 128
-_MAX_KEY_BYTES: Final = 4096
 _LINK_MODES: Final = ("active", "rr", "passive")
 _LINK_MODE_BUFFER_SIZE: Final = 64
 _DEFAULT_PORT: Final = 5405
@@ -74,8 +73,7 @@ def check_totem(entries: FileKeys, nodes: Sequence[ListedNode], release: Release
     """
     totem = _Totem(entries, nodes, release)
     if not nodes:
-        _NodeStartup(totem, None).check()
-        return
+        _NodeStartup(totem, None).check()  # This always raises, but the reason depends on the file.
 
     owners: dict[int | str, ListedNode] = {}
     for node in nodes:
@@ -184,11 +182,10 @@ class _Totem:
         if key is None or keyfile is not None:
             return
         length = len(key.encode(errors="surrogateescape")) + 1  # including the terminating NUL
-        remedy = f"use {_MIN_KEY_BYTES - 1} to {_MAX_KEY_BYTES - 1} characters, or a keyfile"
+        # corosync also has a maximum, but no line of the file can be that long.
         if length < _MIN_KEY_BYTES:
+            remedy = f"use at least {_MIN_KEY_BYTES - 1} characters, or a keyfile"
             raise self.error("key is too short", remedy, entry=self.entries["totem.key"])
-        if length > _MAX_KEY_BYTES:
-            raise self.error("key is too long", remedy, entry=self.entries["totem.key"])
 
     def nodelist_members(self) -> _Members:
         """Return the addresses in the node list, or raise `ConfigurationError` if a node is invalid."""
