@@ -1,4 +1,8 @@
-"""corosync's own code confirms every counterexample that the check finds for these configurations."""
+"""corosync-vqsim, which runs corosync's own code, confirms the counterexamples for these configurations.
+
+vqsim can't reproduce those that depend on message order. test_counterexamples.py replays one of them on real
+daemons.
+"""
 
 from __future__ import annotations
 
@@ -21,20 +25,15 @@ CONFIGS: dict[str, tuple[ClusterConfig, DeviceKind | None, int | None]] = {
     "two_node": (ClusterConfig.of(2, two_node=True), None, None),
     "two_node without waiting": (ClusterConfig.of(2, two_node=True, wait_for_all=False), None, None),
     "two_node with three": (ClusterConfig.of(3, two_node=True), None, None),
-    "an odd tie breaker": (ClusterConfig.of(3, auto_tie_breaker=LOWEST, wait_for_all=True), None, None),
     "an even tie breaker": (ClusterConfig.of(4, auto_tie_breaker=LOWEST, wait_for_all=True), None, 2),
     "a tie breaker of four": (ClusterConfig.of(4, auto_tie_breaker=LOWEST), None, 2),
     "last man standing": (ClusterConfig.of(4, last_man_standing=True), None, 2),
-    "last man standing, waiting": (ClusterConfig.of(4, last_man_standing=True, wait_for_all=True), None, 2),
     "last man standing of eight": (ClusterConfig.of(8, last_man_standing=True), None, None),
     "a tie breaker of eight": (ClusterConfig.of(8, auto_tie_breaker=LOWEST), None, None),
     "an exclusive device": (ClusterConfig.of(3, device=DEVICE), DeviceKind.EXCLUSIVE, None),
     "a careless device": (ClusterConfig.of(2, device=DEVICE), DeviceKind.CARELESS, None),
     "too many expected": (ClusterConfig.of(3, expected_votes=7), None, None),
 }
-
-ORDER_DEPENDENT = {"an odd tie breaker", "last man standing, waiting"}
-"""vqsim cannot confirm any counterexample for these."""
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -57,8 +56,7 @@ def test_vqsim_confirms_counterexamples(name: str, capsys: pytest.CaptureFixture
     found = [(one.name, story) for one in report.bad for story in one.stories]
     # vqsim may deliver messages in a different order, and its nodes decide before all have arrived.
     comparable = [(what, story) for what, story in found if not depends_on_message_order(config, story)]
-    assert found
-    assert comparable or name in ORDER_DEPENDENT
+    assert comparable
     for what, story in comparable:
         assert confirm(config, what, story)
         assert capsys.readouterr() == (f"{what}: confirmed by corosync-vqsim\n", "")
