@@ -220,7 +220,7 @@ async def test_vote_table_matches_simulator(nodes: int, device: int, expected: i
 
 
 def test_table_of_safe_votes_matches_warning() -> None:
-    """The page's rows are: safe, safe with a Lease, and unsafe. Check their rules and their examples."""
+    """The reference's rows are: safe, safe with a Lease, and unsafe. Check their rules and their examples."""
 
     def row_by_rule(nodes: int, votes: int) -> int:
         if votes >= nodes - 1 or (votes == 1 and nodes % 2 == 0):
@@ -237,7 +237,7 @@ def test_table_of_safe_votes_matches_warning() -> None:
             warnings = [configured.split_brain_warning(refuses_minorities=lease) for lease in (False, True)]
             assert row_by_rule(nodes, votes) == sum(map(bool, warnings)), (nodes, votes)
 
-    cells = re.findall(r"\| ((?:\d \+ \d(?:, )?)+) \|", TEXT)
+    cells = re.findall(r"\| ((?:\d \+ \d(?:, )?)+) \|", REFERENCE)
     rows = [{row_by_rule(int(pair[0]), int(pair[-1])) for pair in cell.split(", ")} for cell in cells]
     assert rows == [{0}, {1}, {2}]
 
