@@ -3,11 +3,11 @@
 The `applications` package has the programs that run under cluster faults. The others are written in C.
 
 Each set of C programs is a directory with client.c, server.c and bugs.toml. For each program, bugs.toml lists
-its libraries, its arguments and the names of its bugs. An argument enables one bug at a time, or none if it
-is "none".
+its libraries, its arguments and the names of its bugs, and can name a `source` in another directory. An
+argument enables one bug at a time, or none if it is "none".
 
-The strategies were tuned on the sets `first` and `tuning`. `held-out` has the same two programs as `tuning`,
-with ten other bugs. Don't tune a strategy on those, or they no longer predict how other bugs are found.
+The strategies were tuned on the sets `first` and `tuning`. `held-out` lists ten other bugs in the programs of
+`tuning`. Don't tune a strategy on those, or they no longer predict how other bugs are found.
 """
 
 from __future__ import annotations
@@ -47,7 +47,8 @@ class Program:
     def load(cls, directory: Path, role: str) -> Program:
         """Read the description of a set's "client" or "server"."""
         description = tomllib.loads((directory / "bugs.toml").read_text())
-        return cls(directory / f"{role}.c", **description[role])
+        source = description[role].pop("source", f"{role}.c")
+        return cls(directory / source, **description[role])
 
     @property
     def role(self) -> str:

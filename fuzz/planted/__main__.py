@@ -212,8 +212,8 @@ def main(
 ) -> None:
     """Run the manual's recipes against the planted bugs, and print a table of the results.
 
-    Each of SETS is a directory with client.c, server.c and bugs.toml. By default, all sets in fuzz/planted
-    are used. The figures are medians, up to the first failure. A failure only counts if the correct program
+    Each of SETS is a directory with a bugs.toml. By default, all sets in fuzz/planted are used.
+    The figures are medians, up to the first failure. A failure only counts if the correct program
     passes the same case.
 
     The exit status is 1 if too few of a set's runs find their bug within the limit (80% for C programs, 90%

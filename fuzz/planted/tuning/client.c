@@ -95,7 +95,7 @@ static void on_states(votequorum_handle_t handle, uint64_t context, uint32_t quo
     if (quorate != 1)
         quorum_lost = true;
     for (uint32_t i = 0; i < count && i < MAX_NODES; i++) {
-        int64_t state = nodes[i].state;
+        int64_t state = bug("signed-state") ? (int64_t)(int32_t)nodes[i].state : nodes[i].state;
 
         if (state > VOTEQUORUM_NODESTATE_LEAVING)
             state = 0;
@@ -109,7 +109,8 @@ static void on_ring(votequorum_handle_t handle, uint64_t context, votequorum_rin
     if (count > MAX_NODES)
         return;
     free(ring);
-    own_ring_entry = NULL;
+    if (!bug("stale-ring-entry"))
+        own_ring_entry = NULL;
     ring = calloc(count + 1, sizeof *ring);
     if (ring == NULL)
         check(CS_ERR_NO_MEMORY, "store the ring");
@@ -150,14 +151,17 @@ static void show_votes(void)
 
         if (get_info(*node, &info) != CS_OK)
             break;
-        sum += info.node_votes;
+        if (bug("vote-sum-overflow"))
+            sum = (int)sum + (int)info.node_votes;
+        else
+            sum += info.node_votes;
     }
     fprintf(stderr, "votes of the members: %lld of %u\n", (long long)sum, expected_votes);
     if (own_ring_entry != NULL)
         fprintf(stderr, "node %u is in the ring\n", *own_ring_entry);
     if (!(local.flags & VOTEQUORUM_INFO_QDEVICE_REGISTERED) || local.qdevice_votes == 0)
         return;
-    if (local.total_votes > 0)
+    if (local.total_votes > 0 || bug("device-share"))
         fprintf(stderr, "device %s: %llu%%\n", local.qdevice_name, 100ULL * local.qdevice_votes / local.total_votes);
 }
 
@@ -195,6 +199,8 @@ static void show_quorum_options(cmap_handle_t cmap)
         cmap_value_types_t type;
         cs_error_t error = cmap_iter_next(cmap, iterator, key, &length, &type);
 
+        if (bug("endless-iteration") && error != CS_OK && error != CS_ERR_NO_SECTIONS)
+            continue;
         if (error != CS_OK)
             break;
         size_t used = snprintf(line, sizeof line, "option %.255s", key);

@@ -93,6 +93,8 @@ static uint64_t total_votes(void)
         total += node_votes[i];
     if (!device.casts_vote || !device_is_alive())
         return total;
+    if (bug("device-votes-overflow"))
+        return (int)total + (int)device.votes;
     return total + device.votes;
 }
 
@@ -179,7 +181,7 @@ static cs_error_t trackstart(struct client *client, const struct track_request *
 {
     if (request->flags & CS_TRACK_CURRENT)
         notify(client, request->context);
-    if (client->tracking)
+    if (client->tracking && !(bug("tracker-cycle") && request->context != client->context))
         return CS_ERR_EXIST;
     client->tracking = true;
     client->track_flags = request->flags;
@@ -222,7 +224,8 @@ static cs_error_t register_device(struct client *client, const struct name_reque
     qb_ipcs_connection_ref(client->connection);
     if (device.owner != NULL) { /* The device has restarted. */
         close(device.timer);
-        qb_ipcs_connection_unref(device.owner);
+        if (!bug("takeover-leak") || device.owner == client->connection)
+            qb_ipcs_connection_unref(device.owner);
     }
     device.owner = client->connection;
     device.timer = timer;
@@ -299,7 +302,7 @@ static cs_error_t get_extra_info(struct client *client, const struct number_requ
         {EXTRA_INFO_RESPONSE, 0, CS_ERR_NOT_EXIST}};
     uint32_t index = request->number - 1;
 
-    if (device.owner != NULL && index < NODES) {
+    if (device.owner != NULL && (bug("node-off-by-one") ? index <= NODES : index < NODES)) {
         response.header.error = CS_OK;
         response.size = extra_sizes[index];
         memcpy(response.data, extra_info[index], response.size);
@@ -362,7 +365,7 @@ static int32_t on_closed(qb_ipcs_connection_t *connection)
 {
     struct client *client = qb_ipcs_context_get(connection);
 
-    if (client != NULL)
+    if (client != NULL && !(bug("stale-tracker") && !(client->track_flags & CS_TRACK_CHANGES)))
         trackstop(client);
     if (device.owner == connection)
         unregister_device();
