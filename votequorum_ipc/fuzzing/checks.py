@@ -225,7 +225,8 @@ def check_client(
             made each of its calls once.
         check_exceptions: Fail if a Python client dies of an uncaught exception, even if 1 is in `exit_codes`.
             The signs are status 1 and a traceback on stderr that starts outside any function. A client that
-            handles an exception there, and prints the traceback, must exit with another status.
+            handles an exception there, and prints the traceback, must exit with another status. Exceptions in
+            other threads are not detected.
 
     Returns:
         The client's exit status and output, and the messages that the server sent, for your own assertions.
