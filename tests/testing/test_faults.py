@@ -145,3 +145,30 @@ async def test_unknown_node_is_rejected(method):
     async with simulated_cluster(nodes=1) as cluster:
         with pytest.raises(ValueError, match="no such node: 9"):
             getattr(cluster, method)(9)
+
+
+def test_has_quorum_ignores_stale_daemon():
+    """An isolated or hung node still believes that it is quorate."""
+    with simulated_cluster_in_thread(5, detection_delay=True) as cluster:
+        cluster.partition([1])
+        cluster.pause(2)
+        assert [cluster.has_quorum(node) for node in (1, 2, 3)] == [False, False, True]
+        assert cluster.model.node(1).quorate
+        cluster.kill(3)
+        assert [cluster.has_quorum(node) for node in (3, 4)] == [False, False]
+        with pytest.raises(ValueError, match="no such node: 6"):
+            cluster.has_quorum(6)
+
+
+async def test_has_quorum_waits_for_device_vote():
+    """The votes for the old membership would make both sides quorate."""
+    async with simulated_cluster(2, device=DeviceConfig(), detection_delay=True) as cluster:
+        cluster.qdevice(1, True)
+        cluster.qdevice(2, True)
+        cluster.partition([1])
+        assert not cluster.has_quorum(1)
+        assert not cluster.has_quorum(2)
+        cluster.qdevice(2, False)
+        cluster.advance(9)
+        assert cluster.has_quorum(1)
+        assert not cluster.has_quorum(2)

@@ -11,7 +11,7 @@ The model follows corosync 3.1.7. The main modules are:
 - `config` defines the options, and `corosync_conf` reads them from a file.
 - `rules` interprets the options the way votequorum does.
 - `cluster` joins nodes into rings, and `membership` delivers the multicasts within a ring.
-- `detection` decides when the nodes notice a failure.
+- `detection` decides when the nodes notice a failure, and `links` when they reach each other again.
 - `node` models one corosync process, and `votes` calculates its quorum.
 - `multicasts`, `requests`, `vsf_quorum` and `groups` handle messages from other nodes and from clients.
 

@@ -27,6 +27,7 @@ from .config import ClusterConfig
 from .detection import FailureDetector
 from .effects import NANOSECONDS, Clock, Timer
 from .groups import Process
+from .links import LinkTimers
 from .membership import Delivery, Latency, Membership, Packet
 from .messages import Conn, ConnectionClosed, Output, Request, ServiceKind
 from .node import NodeModel
@@ -83,6 +84,9 @@ class Cluster:
     Raises:
         ConfigurationError: If corosync would reject `config` at startup.
     """
+
+    _links: LinkTimers | None = None
+    """Only set by `_delay_links`."""
 
     def __init__(
         self, config: ClusterConfig, latency: Latency | None = None, *, detection_delay: bool = False
@@ -154,6 +158,11 @@ class Cluster:
         return [membership.members for membership in self._memberships()]
 
     # Nodes and network
+
+    def _delay_links(self) -> None:
+        """From now on, links take as long to come up as real ones. This needs `detection_delay`."""
+        self._links = LinkTimers(self._clock, self.config)
+        self._update_rings()
 
     def up(self, *nodeids: int) -> Outputs:
         """Start nodes. Nodes that are already up are ignored.
@@ -297,6 +306,8 @@ class Cluster:
         self.config = config
         if self.detection_delay:
             self._detector.configure(config)
+        if self._links is not None:
+            self._links.configure(config)
         for nodeid in config.nodeids:
             self.disks.setdefault(nodeid, Disk())
             self._segment.setdefault(nodeid, 0)
@@ -357,6 +368,17 @@ class Cluster:
             self._step(self._next_instant())
         return self._take_outputs()
 
+    def _has_final_rings(self) -> bool:
+        """Return whether the cluster `is_settled`, and no membership change waits for a quorum device."""
+        if not self.is_settled:
+            return False
+        return not any(ring.synchronizing and not ring.stalled for ring in self._memberships())
+
+    def _complete_rings(self) -> None:
+        """Like `settle`, but also let the quorum devices time out that a membership change waits for."""
+        while not self._has_final_rings():
+            self._step(self._next_instant())
+
     def _run_until(self, end: int) -> None:
         while (instant := self._next_instant()) <= end:
             self._step(instant)
@@ -371,7 +393,10 @@ class Cluster:
         return max(min(instants), self._clock.now)
 
     def _next_detection(self) -> float:
+        """Return the time at which a node next notices that a peer is gone, or is back."""
         earliest = inf
+        if self._links is not None:
+            earliest = self._links.next_due()
         for nodeid in self._detector.waiting:
             if nodeid not in self._paused:
                 earliest = min(earliest, self._detector.deadline(nodeid))
@@ -468,6 +493,8 @@ class Cluster:
         disk = self.disks[nodeid]
         disk.ring_seq += 1
         self._nodes[nodeid] = NodeModel(nodeid, self.config, disk, self._clock, self._startup_rules)
+        if self._links is not None:
+            self._links.reset(nodeid)
 
     def _stop(self, nodeid: int) -> None:
         self._close_connections(nodeid)
@@ -512,6 +539,8 @@ class Cluster:
 
     def _update_rings(self) -> None:
         """Update the rings to reflect the network changes that the nodes have detected so far."""
+        if self._links is not None:
+            self._links.update(self._group_by_segment(self._nodes.keys() - self._paused.keys()))
         if self.detection_delay or self._paused:
             self._stall_broken_rings()
         for members in self._reachable_groups():
@@ -525,14 +554,25 @@ class Cluster:
 
     def _reachable_groups(self) -> list[tuple[int, ...]]:
         """Return the groups of running nodes that can reach each other."""
-        groups: dict[int, list[int]] = {}
-        alone = []
-        for nodeid in sorted(self._nodes.keys() - self._paused.keys()):
-            if nodeid in self._joining:
-                alone.append([nodeid])
-            else:
-                groups.setdefault(self._segment[nodeid], []).append(nodeid)
-        return sorted(tuple(group) for group in [*groups.values(), *alone])
+        running = self._nodes.keys() - self._paused.keys()
+        if self._links is not None:
+            groups = self._links.split(self._group_by_ring(tuple(sorted(running))))
+        else:
+            groups = self._group_by_segment(running - self._joining.keys())
+            groups += [[nodeid] for nodeid in self._joining if nodeid in running]
+        return sorted(tuple(sorted(group)) for group in groups)
+
+    def _group_by_segment(self, nodeids: Iterable[int]) -> list[list[int]]:
+        """Group nodes by their side of the network partition."""
+        segments: dict[int, list[int]] = {}
+        for nodeid in nodeids:
+            segments.setdefault(self._segment[nodeid], []).append(nodeid)
+        return list(segments.values())
+
+    def _are_connected(self, nodeids: tuple[int, ...]) -> bool:
+        if self._links is not None and not self._links.are_up(nodeids):
+            return False
+        return len(self._group_by_segment(nodeids)) == 1 and self._paused.keys().isdisjoint(nodeids)
 
     def _current_members(self, membership: Membership) -> tuple[int, ...]:
         """Return the members that have neither stopped nor moved to another ring."""
@@ -542,9 +582,7 @@ class Cluster:
         """Mark a ring as stalled if its token can't circulate, and start its members' token timers."""
         for membership in self._memberships():
             members = self._current_members(membership)
-            segments = {self._segment[nodeid] for nodeid in members}
-            is_complete = members == membership.members
-            if is_complete and len(segments) == 1 and self._paused.keys().isdisjoint(members):
+            if members == membership.members and self._are_connected(members):
                 continue
             membership.stalled = True
             for nodeid in members:

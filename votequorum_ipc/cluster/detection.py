@@ -18,7 +18,7 @@ from math import inf
 from .config import ClusterConfig
 from .effects import MILLISECOND, Clock
 from .options import file_keys
-from .totem import totem_settings
+from .totem import totem_settings, uses_knet
 
 
 class FailureDetector:
@@ -39,8 +39,7 @@ class FailureDetector:
         settings = totem_settings(keys, len(config.nodes))
         self._token_timeout = settings["token"] * MILLISECOND
         self._consensus_timeout = settings["consensus"] * MILLISECOND
-        transport = keys.get("totem.transport")
-        if transport is None or transport.value == "knet":
+        if uses_knet(keys):
             # By default, knet waits for two pongs, so a link needs at least one ping interval.
             self.link_delay = self._token_timeout // 4
 

@@ -7,7 +7,7 @@ of corosync 3.1.7.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Final
+from typing import Final, NamedTuple
 
 from ..types import TypedValue, ValueType
 from .config import MAX_UINT32
@@ -74,6 +74,28 @@ def totem_settings(keys: Mapping[str, TypedValue], node_count: int) -> dict[str,
     return settings
 
 
+def uses_knet(keys: Mapping[str, TypedValue]) -> bool:
+    """Return whether the transport is knet, which is the default."""
+    transport = keys.get("totem.transport")
+    return transport is None or transport.value == "knet"
+
+
+class PingSettings(NamedTuple):
+    """How knet monitors a link. Times are in milliseconds."""
+
+    interval: int
+    timeout: int
+    pong_count: int
+
+
+def ping_settings(keys: Mapping[str, TypedValue], token: int, link: int) -> PingSettings:
+    """Return the effective settings of a link, given the effective token timeout."""
+    pong_count = _number(keys, f"interface.{link}.knet_pong_count", _PONG_COUNT)
+    interval = _number(keys, f"interface.{link}.knet_ping_interval", token // (2 * pong_count))
+    timeout = _number(keys, f"interface.{link}.knet_ping_timeout", token // pong_count)
+    return PingSettings(interval, timeout, pong_count)
+
+
 def runtime_keys(
     keys: Mapping[str, TypedValue], node_count: int, links: Iterable[int]
 ) -> dict[str, TypedValue]:
@@ -86,11 +108,9 @@ def runtime_keys(
     """
     numbers = totem_settings(keys, node_count)
     for link in links:
-        pong_count = _number(keys, f"interface.{link}.knet_pong_count", _PONG_COUNT)
-        timeout = f"interface.{link}.knet_ping_timeout"
-        interval = f"interface.{link}.knet_ping_interval"
-        numbers[timeout] = _number(keys, timeout, numbers["token"] // pong_count)
-        numbers[interval] = _number(keys, interval, numbers["token"] // (2 * pong_count))
+        pings = ping_settings(keys, numbers["token"], link)
+        numbers[f"interface.{link}.knet_ping_timeout"] = pings.timeout
+        numbers[f"interface.{link}.knet_ping_interval"] = pings.interval
 
     values = {name: TypedValue(ValueType.UINT32, number) for name, number in numbers.items()}
     for name, default in _FLAG_DEFAULTS.items():

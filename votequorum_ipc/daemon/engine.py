@@ -8,6 +8,7 @@ built on the node services.
 
 from __future__ import annotations
 
+import copy
 import itertools
 import math
 from collections import deque
@@ -72,6 +73,8 @@ class Engine:
         self._alarm_ids = itertools.count()
         # The trio time when we last advanced the model's clock, or None if `keep_time` isn't running.
         self._synced_at: float | None = None
+        # The result of `settled_model`, until the next change.
+        self._forecast: Cluster | None = None
 
     def attach(self, nodeid: int, kind: ServiceKind, receive: Callable[[Output], None]) -> Conn:
         """Connect a client to a node's service. `receive` is called with each response or event."""
@@ -104,6 +107,7 @@ class Engine:
     def apply(self, change: Callable[P, Outputs], *args: P.args, **kwargs: P.kwargs) -> None:
         """Call a method of the model and deliver its outputs."""
         self._catch_up()
+        self._forecast = None
         self._deliver(change(*args, **kwargs))
         self._on_change()
         self._activity.set()
@@ -121,6 +125,20 @@ class Engine:
         """Return the cluster's current time, in seconds."""
         self._catch_up()
         return self.model.now
+
+    def settled_model(self) -> Cluster:
+        """Return the model as it will be once its membership changes are complete, given no further input.
+
+        The caller must not modify the result.
+        """
+        self._catch_up()
+        if self.model._has_final_rings():
+            return self.model
+        # Copying is slow, and a test may call this at every step of a failover.
+        if self._forecast is None or self._forecast.now < self.model.now:
+            self._forecast = copy.deepcopy(self.model)
+            self._forecast._complete_rings()
+        return self._forecast
 
     def set_alarm(self, seconds: float, action: Callable[[], None]) -> int:
         """Schedule `action` to run after `seconds` of cluster time. Return an id for `cancel_alarm`."""

@@ -91,6 +91,17 @@ class Simulation:
         """Return the address of a node's services, whether or not the node is up."""
         return self._address(nodeid)
 
+    def has_quorum(self, node: int) -> bool:
+        """Return whether a node really has quorum, whatever its daemon currently reports.
+
+        This is the node's state once the cluster has noticed all faults and repairs so far. It is False as
+        soon as a node is isolated, down or paused. After a membership change, a quorum device only counts
+        once it has voted for the new membership. The running cluster is not affected.
+        """
+        self.model.check_groups({node})
+        model = self._engine.settled_model()
+        return node in model.nodes and not model.is_paused(node) and model.node(node).quorate
+
     # Node faults
 
     def up(self, *nodeids: int, groups: Collection[Collection[int]] | None = None) -> None:

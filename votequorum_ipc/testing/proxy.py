@@ -110,6 +110,10 @@ class SimulatedClusterProxy:
         """Return the address of a node's services, for a client's `address` argument or for `--address`."""
         return str(self._call("address", nodeid))
 
+    def has_quorum(self, node: int) -> bool:
+        """Return whether a node really has quorum. See `SimulatedCluster.has_quorum`."""
+        return bool(self._call("has_quorum", node))
+
     up = _forwarded(SimulatedCluster.up)
     kill = _forwarded(SimulatedCluster.kill)
     leave = _forwarded(SimulatedCluster.leave)
@@ -223,7 +227,7 @@ def _open_proxy(
 ) -> Iterator[SimulatedClusterProxy]:
     """Start a cluster, and stop it on exit. `serve_proxy` must be running at the other end of the socket."""
     with connection:
-        if not isinstance(nodes, int):
+        if isinstance(nodes, Iterable):
             nodes = tuple(nodes)  # An arbitrary iterable may not be picklable.
         cluster = SimulatedClusterProxy(connection)
         cluster._call(_START_OR_STOP, nodes, keep_time, **options)

@@ -1,0 +1,104 @@
+"""knet's links, which take time to come up.
+
+A link goes down if it carries no pongs for the ping timeout, and it is down when a daemon starts. It comes up
+once more than `knet_pong_count` pings have been answered. With three nodes and the default settings, that
+takes 2 to 3 seconds, depending on when the first ping is due. We assume that it is a whole interval away.
+
+The reason for the silence makes no difference, so partitions, pauses and restarts all last that much longer.
+
+Source: `knet_ping_interval`, `knet_ping_timeout` and `knet_pong_count` in corosync.conf(5).
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Collection, Iterable
+from math import inf
+
+from .config import ClusterConfig
+from .effects import MILLISECOND, Clock
+from .options import file_keys
+from .totem import ping_settings, totem_settings, uses_knet
+
+_Link = frozenset[int]
+"""The ids of the two nodes."""
+
+
+def _links_among(nodeids: Iterable[int]) -> set[_Link]:
+    return {frozenset(pair) for pair in itertools.combinations(nodeids, 2)}
+
+
+class LinkTimers:
+    """The state of the link between each two nodes. All links are up initially."""
+
+    def __init__(self, clock: Clock, config: ClusterConfig) -> None:
+        self._clock = clock
+        # Maps each silent link to the time from which it is down.
+        self._down_at: dict[_Link, int] = {}
+        # Maps each link that is down, but carries pings again, to the time at which it comes up.
+        self._up_at: dict[_Link, int] = {}
+        self.configure(config)
+
+    def configure(self, config: ClusterConfig) -> None:
+        """Use the nodes of `config`, and the ping timers that corosync derives from it."""
+        self._links = _links_among(config.nodeids)
+        self._timeout = 0
+        self._delay = 0
+        keys = file_keys(config)
+        if uses_knet(keys):
+            pings = ping_settings(keys, totem_settings(keys, len(config.nodes))["token"], link=0)
+            self._timeout = pings.timeout * MILLISECOND
+            self._delay = (pings.pong_count + 1) * pings.interval * MILLISECOND
+
+    def reset(self, nodeid: int) -> None:
+        """Take down the links of a node that is starting."""
+        for link in self._links:
+            if nodeid in link:
+                self._down_at[link] = self._clock.now
+
+    def update(self, segments: Iterable[Collection[int]]) -> None:
+        """Start and stop the timers. Pings are only answered within each of `segments`."""
+        now = self._clock.now
+        answered: set[_Link] = set()
+        for segment in segments:
+            answered |= _links_among(segment)
+
+        for link in self._links - answered:
+            if self._up_at.pop(link, now) > now:
+                self._down_at[link] = now
+            else:
+                self._down_at.setdefault(link, now + self._timeout)
+        for link in answered:
+            if self._down_at.pop(link, inf) <= now:
+                self._up_at[link] = now + self._delay
+        self._up_at = {link: due for link, due in self._up_at.items() if due > now}
+
+    def next_due(self) -> float:
+        """Return the time at which the next link comes up, or infinity."""
+        return min(self._up_at.values(), default=inf)
+
+    def are_up(self, nodeids: Iterable[int]) -> bool:
+        """Return whether the links among these nodes all carry data."""
+        links = _links_among(nodeids)
+        return links.isdisjoint(self._down_at) and links.isdisjoint(self._up_at)
+
+    def split(self, rings: Iterable[Collection[int]]) -> list[list[int]]:
+        """Regroup the nodes of `rings`, so that the links within each group all carry data.
+
+        Links can come up at different times, so a node may reach only part of a ring. It then stays outside.
+        """
+        parts = []
+        for ring in rings:
+            parts += self._merge([nodeid] for nodeid in ring)
+        return self._merge(parts)
+
+    def _merge(self, parts: Iterable[list[int]]) -> list[list[int]]:
+        groups: list[list[int]] = []
+        for part in parts:
+            for group in groups:
+                if self.are_up(group + part):
+                    group += part
+                    break
+            else:
+                groups.append(part)
+        return groups
