@@ -48,3 +48,32 @@ async def test_invalid_config_leaves_node_down():
             await cluster.connect(3)
         cluster.settle()
         assert cluster.model.partitions() == [(1, 2)]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ({"device": True}, r"device must be a DeviceConfig, such as DeviceConfig\(\)"),
+        ({"keep_time": True}, r"nursery.start_soon\(cluster.keep_time\)"),
+        ({"two_nodes": True}, "unknown option 'two_nodes'; .* two_node,"),
+        ({"latency": 0.1}, "latency must be a Latency"),
+        ({"access": True}, "access must be an AccessRule"),
+        ({"transport": "tcp"}, "transport must be 'shm' or 'socket'"),
+        ({"config": "corosync.conf"}, "config must be a ClusterConfig"),
+        ({"nodes": ClusterConfig.of(3)}, "as `config=`"),
+        ({"nodes": 3.0}, "nodes must be a number or node ids"),
+        ({"token": "1000"}, "token must be an int"),
+    ],
+)
+async def test_invalid_argument_is_named(arguments, message):
+    with pytest.raises((TypeError, ValueError), match=message):
+        async with simulated_cluster(**arguments):
+            pass
+
+
+@pytest.mark.parametrize("enabled", [False, True])
+async def test_tie_breaker_as_flag(enabled):
+    async with simulated_cluster(4, auto_tie_breaker=enabled) as cluster:
+        cluster.partition({1, 2})
+        assert cluster.has_quorum(1) == enabled
+        assert not cluster.has_quorum(3)

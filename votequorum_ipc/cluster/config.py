@@ -163,9 +163,23 @@ class ClusterConfig:
         Args:
             nodes: The number of nodes, or their ids.
             **options: The other fields.
+
+        Raises:
+            TypeError: If `nodes` has the wrong type, or an option is unknown.
         """
         if isinstance(nodes, int):
             nodes = range(1, nodes + 1)
+        elif isinstance(nodes, ClusterConfig):
+            raise TypeError("nodes must be a number or node ids; pass a ClusterConfig as `config=`")
+        elif not isinstance(nodes, Iterable):
+            raise TypeError(f"nodes must be a number or node ids, got {nodes!r}")
+        known = [member.name for member in fields(cls) if member.name != "nodes"]
+        for name in options:
+            if name not in known:
+                raise TypeError(f"unknown option {name!r}; the cluster's options are {', '.join(known)}")
+        if isinstance(options.get("auto_tie_breaker"), bool):
+            # Like the other flags, this one is 0 or 1 in corosync.conf, where 1 selects the lowest node.
+            options["auto_tie_breaker"] = TieBreaker(options["auto_tie_breaker"])
         return cls(nodes=tuple(NodeConfig(nodeid) for nodeid in nodes), **options)
 
     @property

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
+from numbers import Real
 from typing import Any, Final
 
 from ..types import FEATURES, PROCESSOR_COUNT_MAX, TieBreaker, ValueType
@@ -152,7 +153,10 @@ def _feature_flags(rules: Rules) -> int:
 
 
 def check_ranges(config: ClusterConfig) -> None:
-    """Raise `ConfigurationError` if a numeric setting is out of range or the provider is unknown."""
+    """Raise `ConfigurationError` if a numeric setting is out of range or the provider is unknown.
+
+    A setting of the wrong type raises `TypeError`.
+    """
     if config.provider not in ("", PROVIDER):
         raise ConfigurationError(f"quorum.provider must be {PROVIDER}, got {config.provider!r}")
     nodeids = config.nodeids
@@ -165,6 +169,8 @@ def check_ranges(config: ClusterConfig) -> None:
         _check_range("quorum_votes", node.votes, minimum=0)
     _check_options("", QUORUM_OPTIONS, config)
     if config.device is not None:
+        if not isinstance(config.device, DeviceConfig):
+            raise TypeError(f"device must be a DeviceConfig, such as DeviceConfig(), got {config.device!r}")
         _check_options("device.", DEVICE_OPTIONS, config.device)
     if config.token is not None:
         _check_range("token", config.token, minimum=_MIN_TOKEN, section="totem")
@@ -178,6 +184,8 @@ def _check_options(prefix: str, options: tuple[Option, ...], section: object) ->
 
 
 def _check_range(name: str, value: int, *, minimum: int, section: str = "quorum") -> None:
+    if not isinstance(value, Real):
+        raise TypeError(f"{name} must be an int, got {value!r}")
     if not minimum <= value <= MAX_UINT32:
         reason = f"{name} must be between {minimum} and {MAX_UINT32}, got {value}"
         raise ConfigurationError(reason, key=f"{section}.{name}")

@@ -26,6 +26,7 @@ from ..ipc.connecting import connecting
 from ..quorum import Quorum
 from ..types import TieBreaker, TransportName
 from ..votequorum import Votequorum
+from .arguments import check_arguments
 
 _cluster_ids = itertools.count(1)
 
@@ -151,7 +152,7 @@ async def simulated_cluster(
 
     Raises:
         ConfigurationError: If corosync would reject this configuration at startup.
-        TypeError: If both `config` and `options` are given.
+        TypeError: If an argument is unknown or has the wrong type, or both `config` and `options` are given.
         RuntimeError: If the caller is not running under trio.
     """
     if current().name != "trio":
@@ -159,6 +160,11 @@ async def simulated_cluster(
             "simulated_cluster requires trio; under asyncio or in synchronous code, use "
             "`with simulated_cluster_in_thread(...) as cluster`"
         )
+    if "keep_time" in options:
+        raise TypeError(
+            "simulated_cluster has no keep_time argument; call `nursery.start_soon(cluster.keep_time)`"
+        )
+    check_arguments(config, transport, access, latency)
     if config is None:
         config = configuration(nodes, options)
     elif options:
