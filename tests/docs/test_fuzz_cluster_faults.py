@@ -5,16 +5,13 @@ from __future__ import annotations
 import re
 
 import pytest
-import trio
-from trio.testing import MockClock
 
 from harness.host import ROOT
 from tests.samples import run_pytest
 from votequorum_ipc.strategies import Happening
-from votequorum_ipc.testing import simulated_cluster_in_thread
 
 PAGE = (ROOT / "docs" / "howto" / "fuzz-cluster-faults.md").read_text()
-NAIVE, FIX, ORACLE, ASYNCIO = re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)
+NAIVE, FIX, REPLAY, ASYNCIO = re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)
 WITHOUT_WAIT = re.sub(r"hold_off = .*", "hold_off = 0", FIX)
 SHOWN_FAILURE, _ = re.findall(r"```console\n\$ .*?\n(.*?)```", PAGE, re.DOTALL)
 
@@ -30,19 +27,13 @@ def load(program):
     return namespace
 
 
-def leaders_under(program, steps):
-    schedule = tuple(Happening(name, (argument,)) for name, argument in steps)
-    return trio.run(load(program)["run_schedule"], schedule, clock=MockClock(autojump_threshold=0))
-
-
 @pytest.mark.extended
 def test_hypothesis_finds_two_leaders():
     """The counterexample must shrink to a single pause."""
     with pytest.raises(AssertionError) as failure:
         load(seeded(NAIVE))["test_at_most_one_leader"]()
     report = "\n".join(failure.value.__notes__)
-    assert report.count("Happening(") == 1
-    assert re.search(r"Happening\((name=)?'pause', (arguments=)?\(1,\)\)", report)
+    assert "schedule=(Happening('pause', (1,)),)" in report
 
 
 @pytest.mark.thorough
@@ -54,23 +45,18 @@ def test_pytest_output_matches_page(tmp_path):
 
 def test_example_keeps_a_single_leader_if_a_node_hangs():
     """Replay the counterexample in which node 1 hangs."""
-    assert leaders_under(NAIVE + FIX, [("pause", 1)]) == {1}
+    schedule = (Happening("pause", (1,)),)
+    with pytest.raises(AssertionError):
+        load(NAIVE)["test_at_most_one_leader"].hypothesis.inner_test(schedule)
+    load(NAIVE + FIX)["test_at_most_one_leader"].hypothesis.inner_test(schedule)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_example_has_two_leaders_unless_new_leader_waits():
     """Detecting a hang is not enough: two leaders remain if the majority restarts."""
-    majority_restarts = [("partition", (1,)), ("kill", 2), ("kill", 3), ("up", 2), ("up", 3)]
-    without_hold_off = FIX.replace("> hold_off", "> 0")
-    assert leaders_under(NAIVE + without_hold_off, majority_restarts) == {1, 2}
-    assert leaders_under(NAIVE + FIX, majority_restarts) == {1}
-
-
-def test_pinned_schedule_needs_wait():
-    [pinned] = re.findall(r"```python no-run\n(.*?)@settings", PAGE, re.DOTALL)
-    program = load(NAIVE + WITHOUT_WAIT + pinned)
     with pytest.raises(AssertionError):
-        program["test_at_most_one_leader"].hypothesis.inner_test(program["MAJORITY_RESTARTS"])
+        load(NAIVE + WITHOUT_WAIT + REPLAY)["test_majority_restarts"]()
+    load(NAIVE + FIX + REPLAY)["test_majority_restarts"]()
 
 
 @pytest.mark.thorough
@@ -88,18 +74,6 @@ def test_search_finds_missing_wait():
 @pytest.mark.timeout(3600)
 def test_leader_election_example_passes_once_corrected():
     load(seeded(NAIVE) + FIX)["test_at_most_one_leader"]()
-
-
-def test_has_quorum_is_false_for_unreachable_node():
-    """An isolated or hung node still believes that it is quorate."""
-    has_quorum = load(ORACLE)["has_quorum"]
-    with simulated_cluster_in_thread(5, detection_delay=True) as cluster:
-        cluster.partition([1])
-        cluster.pause(2)
-        assert [has_quorum(cluster, node) for node in (1, 2, 3)] == [False, False, True]
-        assert cluster.model.node(1).quorate
-        cluster.kill(3)
-        assert [has_quorum(cluster, node) for node in (3, 4)] == [False, False]
 
 
 def test_asyncio_example_finds_injected_bug():

@@ -1,12 +1,14 @@
-"""Fuzz a libqb server or client with test cases from `votequorum_ipc.strategies`.
+"""Fuzz a libqb server, a client or a cluster application with test cases from `votequorum_ipc.strategies`.
 
-The program under test can be written in any language. `check_server` and `check_client` run one case from
+A server or client can be written in any language. `check_server` and `check_client` run one case from
 start to finish. If you want to write your own check, use these building blocks:
 
 - `serving` starts and stops a server process, and `attack` sends it a sequence of steps.
 - `hostile_server` runs a server that follows a script.
 - `answers` makes a series of library calls and returns the results, so that you can compare two servers.
 - `conversations` turns a recording into steps.
+
+`check_application` runs a trio application on a simulated cluster, under one schedule of faults.
 
 Everything except `attack` and `serving` requires hypothesis, which the `fuzz` extra installs.
 """
@@ -20,6 +22,7 @@ from .attacker import attack
 from .command import serving
 
 if TYPE_CHECKING:
+    from .applications import check_application
     from .calling import answers
     from .checks import ClientRun, ProgramFailed, check_client, check_server
     from .recorded import conversations
@@ -31,6 +34,7 @@ else:
             "ClientRun": ".checks",
             "ProgramFailed": ".checks",
             "answers": ".calling",
+            "check_application": ".applications",
             "check_client": ".checks",
             "check_server": ".checks",
             "conversations": ".recorded",
@@ -43,6 +47,7 @@ __all__ = [
     "ProgramFailed",
     "answers",
     "attack",
+    "check_application",
     "check_client",
     "check_server",
     "conversations",

@@ -15,7 +15,7 @@ fuzz_settings: Final = settings(
     report_multiple_bugs=False,
     print_blob=False,
 )
-"""A decorator for tests that call `fuzzing.check_server` or `fuzzing.check_client`.
+"""A decorator for tests that call `check_server`, `check_client` or `check_application`.
 
 It runs 1,000 cases without a deadline, stops at the first bug, and reports one shrunk counterexample.
 To change a setting, derive new settings: `@settings(fuzz_settings, max_examples=5000)`.

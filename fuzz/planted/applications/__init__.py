@@ -11,25 +11,32 @@ from typing import Final
 from votequorum_ipc.testing import DeviceConfig, configuration
 
 from . import devices, elections, writers
-from .scenario import Application, Observer
+from .scenario import (
+    Application,
+    devices_prefer_node_1,
+    lowest_node_leads,
+    quorate_nodes_write,
+    single_leader,
+    writers_have_quorum,
+)
 
 _DEVICE: Final = {"device": DeviceConfig()}
 
 APPLICATIONS: Final = {
     "tuning": [
-        Application(elections.half_is_enough, configuration(4), Observer.check_eventual_leader),
-        Application(elections.stale_members, configuration(5), Observer.check_eventual_leader),
-        Application(writers.one_shot_timer, configuration(5), Observer.check_writers),
-        Application(writers.denial_is_final, configuration(3), Observer.check_writers),
-        Application(devices.same_members, configuration(2, _DEVICE), Observer.check_votes),
-        Application(devices.same_size, configuration(4, _DEVICE), Observer.check_votes),
+        Application(elections.half_is_enough, configuration(4), lowest_node_leads),
+        Application(elections.stale_members, configuration(5), lowest_node_leads),
+        Application(writers.one_shot_timer, configuration(5), quorate_nodes_write, writers_have_quorum),
+        Application(writers.denial_is_final, configuration(3), quorate_nodes_write, writers_have_quorum),
+        Application(devices.same_members, configuration(2, _DEVICE), devices_prefer_node_1),
+        Application(devices.same_size, configuration(4, _DEVICE), devices_prefer_node_1),
     ],
     "held-out": [
-        Application(elections.ring_order, configuration(3), Observer.check_eventual_leader),
-        Application(elections.first_term_only, configuration(3), Observer.check_single_leader),
-        Application(writers.unbounded_backoff, configuration(2), Observer.check_writers),
-        Application(writers.cached_while_busy, configuration(3), Observer.check_writers),
-        Application(devices.registers_once, configuration(2, _DEVICE), Observer.check_votes),
-        Application(devices.suspicious_forever, configuration(3, _DEVICE), Observer.check_votes),
+        Application(elections.ring_order, configuration(3), lowest_node_leads),
+        Application(elections.first_term_only, configuration(3), lowest_node_leads, single_leader),
+        Application(writers.unbounded_backoff, configuration(2), quorate_nodes_write, writers_have_quorum),
+        Application(writers.cached_while_busy, configuration(3), quorate_nodes_write, writers_have_quorum),
+        Application(devices.registers_once, configuration(2, _DEVICE), devices_prefer_node_1),
+        Application(devices.suspicious_forever, configuration(3, _DEVICE), devices_prefer_node_1),
     ],
 }

@@ -1,7 +1,8 @@
 """Runs a scenario on the simulator and then on real nodes, and compares the programs' timelines.
 
-The simulator goes first, in virtual time. After each step, the real cluster then has to reach the state that
-the simulator has reached, so no step depends on the speed of the machine.
+The simulator goes first, in virtual time and with the timing of `check_application`. After each step, the
+real cluster then has to reach the state that the simulator has reached, so no step depends on the speed of
+the machine.
 """
 
 from __future__ import annotations
@@ -21,8 +22,8 @@ from trio.testing import MockClock
 from harness.cluster import Cluster
 from harness.daemon import Daemon
 from harness.waiting import eventually
-from tests.simulation.callers.lockstep import virtual_time
 from votequorum_ipc.cluster import ClusterConfig
+from votequorum_ipc.fuzzing.virtual_time import time_module_following
 from votequorum_ipc.testing import simulated_cluster
 
 from .program import Program
@@ -116,6 +117,7 @@ def simulate(config: ClusterConfig, steps: Sequence[Step]) -> list[Outcome]:
             simulated_cluster(config=config, detection_delay=True) as cluster,
             trio.open_nursery() as nursery,
         ):
+            cluster.model._delay_links()
             nursery.start_soon(cluster.keep_time)
             programs = {}
             for node in config.nodeids:
@@ -133,7 +135,7 @@ def simulate(config: ClusterConfig, steps: Sequence[Step]) -> list[Outcome]:
         return outcomes
 
     clock = MockClock(autojump_threshold=0)
-    with virtual_time(clock):
+    with time_module_following(clock):
         return trio.run(main, clock=clock)
 
 
@@ -165,19 +167,9 @@ def reproduce(
 def differences(simulated: Outcome, real: Outcome) -> Iterator[str]:
     """Describe each timeline in which one side has a state that the other lacks, or has in another order."""
     for name, ours in simulated.timelines.items():
-        theirs = _without_slow_rejoin(real.timelines[name])
+        theirs = real.timelines[name]
         if not (_occurs_in(ours, theirs) and _occurs_in(theirs, ours)):
             yield f"{name}: simulated {_describe(ours)}; real {_describe(theirs)}"
-
-
-def _without_slow_rejoin(states: States) -> States:
-    """Excuse a documented difference: a real node takes longer to rejoin after an outage.
-
-    The program has stopped its work by then, and none of these states starts it.
-    """
-    outage, _ = states[0]
-    rejoining = {"Timeout": "BeingDecided", "Library": "NOT_QUORATE"}.get(outage)
-    return [(state, 0 if state == rejoining else duration) for state, duration in states]
 
 
 def _occurs_in(states: States, other: States) -> bool:

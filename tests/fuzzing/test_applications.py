@@ -1,0 +1,315 @@
+"""`check_application`."""
+
+from __future__ import annotations
+
+import contextlib
+import random
+import threading
+import time
+
+import pytest
+import trio
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from votequorum_ipc import CsError, Quorum, run_while_quorate
+from votequorum_ipc.fuzzing import check_application
+from votequorum_ipc.qdevice import run_qdevice
+from votequorum_ipc.strategies import Happening
+from votequorum_ipc.testing import DeviceConfig, configuration
+
+CONFIG = configuration(3)
+
+
+def event(name, *arguments):
+    return Happening(name, arguments)
+
+
+async def write_while_quorate(node, address, writers):
+    while True:
+        with contextlib.suppress(CsError):
+            async with Quorum.initialize(address=address, model=0) as quorum:
+                await quorum.trackstart()
+                async for notification in quorum:
+                    if notification.quorate:
+                        writers.add(node)
+                    else:
+                        writers.discard(node)
+        writers.discard(node)
+        await trio.sleep(1)
+
+
+async def idle(node, address, state):
+    await trio.sleep_forever()
+
+
+def anything(state, cluster):
+    pass
+
+
+def all_write(writers, cluster):
+    if trio.current_time() > 0:
+        assert writers == {1, 2, 3}
+
+
+def quorate_nodes_write(writers, cluster):
+    assert writers == {node for node in cluster.config.nodeids if cluster.has_quorum(node)}
+
+
+def check(*schedule, application=write_while_quorate, config=CONFIG, **options):
+    options = {"state_factory": set, "always": anything, **options}
+    check_application(application, config, schedule, **options)
+
+
+def test_violation_stops_run():
+    schedule = [event("partition", (3,)), event("advance", 60), event("kill", 1)]
+    with pytest.raises(AssertionError) as failure:
+        check(*schedule, always=all_write, settle_time=2)
+    assert failure.traceback[-1].name == "all_write"
+    assert failure.value.__notes__ == [
+        "`always` failed at 10.0 s, after these events:\n"
+        "    2.0 s  Happening('partition', ((3,),))\n"
+        "    2.0 s  Happening('advance', (60,))"
+    ]
+
+
+def test_short_partition_costs_quorum():
+    """The isolated node is only inquorate for 0.2 s, which sampling would miss."""
+    check(event("partition", (3,)), event("advance", 4.5), event("heal"), always=all_write)
+    with pytest.raises(AssertionError):
+        check(event("partition", (3,)), event("advance", 5.5), event("heal"), always=all_write)
+
+
+def test_instant_handover_is_no_violation():
+    async def take_turns(node, address, holders):
+        await trio.sleep(node)
+        holders.add(node)
+        await trio.sleep(1)
+        await trio.lowlevel.checkpoint()
+        holders.discard(node)
+
+    def one_holder(holders, cluster):
+        assert len(holders) <= 1
+
+    check(application=take_turns, always=one_holder)
+
+
+def test_eventually_waits_for_cluster():
+    """The application reacts immediately, but the nodes take longer than `settle_time` to notice."""
+    schedule = [event("partition", (1,)), event("advance", 20), event("heal"), event("kill", 2, 3)]
+    check(*schedule, eventually=quorate_nodes_write, settle_time=1.5)
+
+
+def test_eventually_waits_for_last_man_standing():
+    def expects_two(writers, cluster):
+        assert writers
+        assert cluster.model.node(1).votequorum.quorum == len(cluster.model.nodes) // 2 + 1
+
+    config = configuration(5, {"last_man_standing": True})
+    check(event("kill", 4, 5), config=config, eventually=expects_two, settle_time=1.5)
+
+
+def test_eventually_is_checked_between_faults():
+    """The restart at the end would repair the application."""
+    schedule = [event("pause", 1), event("advance", 40), event("kill", 1), event("up", 1)]
+    with pytest.raises(AssertionError) as failure:
+        check(*schedule, eventually=quorate_nodes_write)
+    assert failure.value.__notes__[0].startswith("`eventually` (with settle_time=25) failed at 33.0 s")
+
+
+@pytest.mark.parametrize("refusal", ["set_busy", "deny_access"])
+def test_refusal_is_lifted_for_eventually(refusal):
+    schedule = [event(refusal, 1), event("kill", 1), event("up", 1), event("advance", 10)]
+    check(*schedule, eventually=quorate_nodes_write, settle_time=2)
+
+    def fails_once_lifted(writers, cluster):
+        assert writers
+        assert trio.current_time() < 1
+
+    with pytest.raises(AssertionError) as failure:
+        check(*schedule, eventually=fails_once_lifted, settle_time=2)
+    assert failure.value.__notes__[0].endswith(f"Happening({refusal!r}, (1, False))")
+
+
+@pytest.mark.parametrize("eventually", [None, anything])
+def test_idle_application_fails(eventually):
+    with pytest.raises(RuntimeError, match="did not change its state in 25 s"):
+        check(application=idle, eventually=eventually)
+
+
+def test_idle_application_fails_eventually():
+    with pytest.raises(AssertionError) as failure:
+        check(event("kill", 1, 2), application=idle, eventually=quorate_nodes_write)
+    assert "before the first event" in failure.value.__notes__[0]
+
+
+def test_application_error_is_unwrapped():
+    async def crash(node, address, state):
+        async with trio.open_nursery():
+            await trio.sleep(node)
+            raise KeyError(node)
+
+    with pytest.raises(KeyError) as failure:
+        check(application=crash)
+    assert failure.value.__notes__ == ["The application on node 1 failed at 1.0 s, before the first event."]
+
+
+def test_cleanup_error_hides_no_violation():
+    async def fail_in_cleanup(node, address, state):
+        state.add(node)
+        try:
+            await trio.sleep_forever()
+        finally:
+            with trio.CancelScope(shield=True):
+                await trio.sleep(60)
+            raise KeyError(node)
+
+    def nobody(state, cluster):
+        assert not state
+
+    with pytest.raises(AssertionError):
+        check(application=fail_in_cleanup, always=nobody)
+    with pytest.raises(KeyError):
+        check(application=fail_in_cleanup)
+
+
+def test_pytest_outcome_is_unwrapped():
+    with pytest.raises(pytest.fail.Exception):
+        check(always=lambda state, cluster: pytest.fail("no"))
+
+
+@pytest.mark.slow
+def test_busy_loop_fails():
+    async def spin(node, address, state):
+        while node == 1:
+            await trio.lowlevel.checkpoint()
+
+    with pytest.raises(RuntimeError, match="busy loop"):
+        check(application=spin)
+
+
+def test_replay_matches_hypothesis():
+    def record():
+        log = []
+
+        async def race(node, address, state):
+            state.add(node)
+            for _ in range(10):
+                await trio.sleep(0.5)
+                log.append((node, random.random()))
+
+        check(application=race, settle_time=6)
+        return log
+
+    generated = []
+
+    @settings(max_examples=3, deadline=None)
+    @given(st.integers())
+    def search(_):
+        generated.append(record())
+
+    search()
+    assert generated == [record()] * len(generated)
+
+
+def test_time_module_is_virtual_in_one_thread():
+    elapsed = []
+
+    async def measure(node, address, state):
+        state.add(node)
+        before = time.monotonic(), time.time()
+        await trio.sleep(5)
+        elapsed.extend([time.monotonic() - before[0], time.time() - before[1]])
+        other = threading.Thread(target=lambda: in_thread.append(time.monotonic()))
+        other.start()
+        other.join()
+
+    in_thread = []
+    start = time.monotonic()
+    check(application=measure, config=configuration(1), settle_time=6)
+    assert elapsed == [5, 5]
+    assert start <= in_thread[0] <= time.monotonic()
+
+
+@pytest.mark.slow
+def test_lock_moves_in_virtual_time():
+    async def serve(node, address, holders):
+        async def work():
+            holders.add(node)
+            try:
+                await trio.sleep_forever()
+            finally:
+                holders.discard(node)
+
+        # Node 1 gets the lock first.
+        await trio.sleep(0 if node == 1 else 3)
+        await run_while_quorate(work, lock="service", address=address)
+
+    seen = set()
+
+    def one_holder(holders, cluster):
+        assert len(holders) <= 1
+        seen.update(holders)
+
+    def has_holder(holders, cluster):
+        assert any(cluster.has_quorum(node) for node in holders)
+
+    check(event("pause", 1), application=serve, always=one_holder, eventually=has_holder)
+    assert 1 in seen
+
+
+@pytest.mark.slow
+def test_device_decides_partition():
+    async def vote(node, address, voters):
+        async def prefer_node_1(view):
+            voters.add(node)
+            return 1 in view.members
+
+        await run_qdevice("device", prefer_node_1, address=address)
+
+    def no_split_brain(voters, cluster):
+        if cluster.model.partitions() != [(1, 2)]:
+            assert not cluster.has_quorum(2)
+
+    def node_1_has_quorum(voters, cluster):
+        assert voters
+        assert cluster.has_quorum(1)
+
+    config = configuration(2, {"device": DeviceConfig()})
+    invariants = {"always": no_split_brain, "eventually": node_1_has_quorum}
+    check(event("partition", (1,)), application=vote, config=config, settle_time=5, **invariants)
+
+
+@pytest.mark.parametrize(
+    ("options", "error", "message"),
+    [
+        ({"application": None}, TypeError, "application must be an async function"),
+        ({"application": lambda *_: None}, TypeError, "application must be an async function"),
+        ({"config": 3}, TypeError, r"configuration\(3\)"),
+        ({"state_factory": set()}, TypeError, "state_factory must be a callable"),
+        ({"state_factory": object}, TypeError, "make the state a dataclass"),
+        ({"always": idle}, TypeError, "always must be a plain function"),
+        ({"always": lambda *_: False}, TypeError, "always must use assert"),
+        ({"eventually": lambda *_: True}, TypeError, "eventually must use assert"),
+        ({"settle_time": 0}, ValueError, "settle_time must be a positive number"),
+    ],
+)
+def test_invalid_argument(options, error, message):
+    with pytest.raises(error, match=message):
+        check(**options)
+
+
+@pytest.mark.parametrize(
+    ("invalid", "error", "message"),
+    [
+        (("kill", 1), TypeError, "consists of events"),
+        (Happening("kill", 1), TypeError, "consists of events"),
+        (event("crash", 1), ValueError, "unknown event 'crash'"),
+        (event("advance", -1), ValueError, "non-negative number"),
+        (event("settle"), ValueError, "use 'advance'"),
+        (event("kill", 4), ValueError, "no such node: 4"),
+    ],
+)
+def test_invalid_event(invalid, error, message):
+    with pytest.raises(error, match=message):
+        check(invalid, settle_time=1)

@@ -1,0 +1,342 @@
+"""Runs an application on every node of a simulated cluster, under one schedule of faults.
+
+We move the clock ourselves: whenever all tasks are blocked, we check the invariants and then jump to the next
+deadline. The invariants therefore see every state that lasts for any time, and none that depends on the
+order in which trio runs the tasks of one instant.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import inspect
+import math
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from dataclasses import dataclass
+from numbers import Real
+from typing import Final, Generic, TypeVar
+
+import trio
+from trio.testing import MockClock, wait_all_tasks_blocked
+
+from .._util.exception_groups import collapse_exception_group
+from ..cluster import Cluster, ClusterConfig
+from ..cluster.effects import Timer
+from ..strategies import Happening
+from ..testing import SimulatedCluster, simulated_cluster
+from .virtual_time import BusyLoopDetector, call_seeded, time_module_following
+
+StateT = TypeVar("StateT")
+
+_MAX_STEP: Final = 0.5
+"""The maximum time between two checks, in seconds. An invariant can depend on the time alone."""
+
+
+def check_application(
+    application: Callable[[int, str, StateT], Awaitable[object]],
+    config: ClusterConfig,
+    schedule: Iterable[Happening],
+    *,
+    state_factory: Callable[[], StateT],
+    always: Callable[[StateT, SimulatedCluster], None],
+    eventually: Callable[[StateT, SimulatedCluster], None] | None = None,
+    settle_time: float = 25.0,
+) -> None:
+    """Run a trio application on every node of a simulated cluster, inject faults, and check invariants.
+
+    The cluster detects failures and reconnects as slowly as a real one, but in virtual time. The clocks of
+    trio, `time.time` and `time.monotonic` all follow that time. The same arguments give the same run, with or
+    without hypothesis. A run has three phases:
+
+    1. The application starts on a healthy cluster, and must do something within `settle_time`. If
+       `eventually` fails without the application, this phase ends as soon as it holds. Otherwise, the phase
+       takes all of `settle_time`, and the state must change.
+    2. The events of the schedule happen. Only "advance" takes time.
+    3. The cluster settles, and `settle_time` passes. If `set_busy` or `deny_access` is still in effect,
+       `eventually` can't be expected to hold, so both are then lifted and this phase is repeated.
+
+    The run stops at the first exception from an invariant or the application. That exception is raised, with
+    a note that gives the time and the events so far.
+
+    Args:
+        application: An async function, called as `application(node, address, state)` once for each node. It
+            keeps running while its daemon is down. It must not wait for threads, processes or real I/O,
+            because the clock jumps whenever all tasks are blocked.
+        config: The cluster's configuration.
+        schedule: A case from `strategies.happenings`, or your own events.
+        state_factory: Creates the object in which the application records what it does, such as `set` or a
+            dataclass. All nodes and both invariants share one object.
+        always: Called as `always(state, cluster)` whenever all tasks are blocked, and at least every 0.5
+            seconds. It must use `assert`, and can call `cluster.has_quorum(node)`.
+        eventually: Like `always`, but it only has to hold once the cluster has been settled for
+            `settle_time`, with no daemon busy or denying access. Nodes may still be down, paused or
+            partitioned.
+        settle_time: How many seconds the application may take to start, or to react to a settled cluster.
+
+    Raises:
+        AssertionError: If an invariant fails.
+        RuntimeError: If the application does nothing, which means that nothing was tested, or if it is in a
+            busy loop.
+        TypeError: If an argument has the wrong type, or an invariant returns a value.
+        ValueError: If `settle_time` or an event is invalid.
+    """
+    __tracebackhide__ = True
+    check = _Check(application, config, tuple(schedule), state_factory, always, eventually, settle_time)
+    run = _Run(check)
+    call_seeded(run.run)
+    if run.failure is not None:
+        raise run.failure
+
+
+@dataclass(frozen=True)
+class _Check(Generic[StateT]):
+    """The validated arguments of `check_application`."""
+
+    application: Callable[[int, str, StateT], Awaitable[object]]
+    config: ClusterConfig
+    schedule: tuple[Happening, ...]
+    state_factory: Callable[[], StateT]
+    always: Callable[[StateT, SimulatedCluster], None]
+    eventually: Callable[[StateT, SimulatedCluster], None] | None
+    settle_time: float
+
+    def __post_init__(self) -> None:
+        if not callable(self.application):
+            raise TypeError(f"application must be an async function, got {self.application!r}")
+        if not isinstance(self.config, ClusterConfig):
+            raise TypeError(f"config must be a ClusterConfig, such as configuration(3), got {self.config!r}")
+        for event in self.schedule:
+            _check_event(event)
+        if not callable(self.state_factory):
+            raise TypeError(f"state_factory must be a callable, such as set, got {self.state_factory!r}")
+        _check_invariant("always", self.always)
+        if self.eventually is not None:
+            _check_invariant("eventually", self.eventually)
+        if not _is_duration(self.settle_time) or self.settle_time == 0:
+            raise ValueError(f"settle_time must be a positive number of seconds, got {self.settle_time!r}")
+
+
+def _is_duration(value: object) -> bool:
+    return isinstance(value, Real) and 0 <= float(value) < math.inf
+
+
+def _check_invariant(name: str, invariant: object) -> None:
+    if not callable(invariant) or inspect.iscoroutinefunction(invariant):
+        raise TypeError(f"{name} must be a plain function that takes (state, cluster), got {invariant!r}")
+
+
+def _check_event(event: object) -> None:
+    if not isinstance(event, Happening) or not isinstance(event.arguments, tuple | list):
+        raise TypeError(f"a schedule consists of events such as Happening('kill', (1,)), got {event!r}")
+    if event.name == "advance":
+        if len(event.arguments) != 1 or not _is_duration(event.arguments[0]):
+            raise ValueError(f"'advance' takes a non-negative number of seconds, got {event.arguments!r}")
+    elif event.name == "settle":
+        raise ValueError("'settle' would not move the application's clock; use 'advance'")
+    elif not inspect.isfunction(getattr(SimulatedCluster, event.name, None)):
+        raise ValueError(f"unknown event {event.name!r}; the name must be a method of SimulatedCluster")
+
+
+def _is_changing(model: Cluster) -> bool:
+    """Return whether a membership or a quorum decision can still change without further faults."""
+    if not model._has_final_rings():
+        return True
+    running = [node for nodeid, node in model.nodes.items() if not model.is_paused(nodeid)]
+    return any(Timer.LAST_MAN_STANDING in node.effects.deadlines for node in running)
+
+
+class _Run(Generic[StateT]):
+    """One run of a check. All times are in seconds since the application started."""
+
+    def __init__(self, check: _Check[StateT]) -> None:
+        self.failure: BaseException | None = None
+        """The first exception, with its note."""
+        self._check = check
+        self._state = check.state_factory()
+        self._clock = MockClock()
+        self._scope = trio.CancelScope()
+        self._history: list[tuple[float, Happening]] = []
+        self._settled_at = 0.0
+        self._was_changing = False
+        self._cluster: SimulatedCluster
+
+    def run(self) -> None:
+        with time_module_following(self._clock):
+            trio.run(self._main, clock=self._clock, instruments=[BusyLoopDetector(self._on_busy_loop)])
+
+    async def _main(self) -> None:
+        config = self._check.config
+        async with simulated_cluster(config=config, detection_delay=True) as self._cluster:
+            self._cluster.model._delay_links()
+            with collapse_exception_group(alike=True):
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(self._cluster.keep_time)
+                    await self._run_applications()
+                    nursery.cancel_scope.cancel()
+
+    async def _run_applications(self) -> None:
+        with collapse_exception_group(alike=True), self._scope:
+            async with trio.open_nursery() as nursery:
+                try:
+                    with self._reporting("The check"):
+                        await self._start_up(nursery)
+                        await self._follow_schedule()
+                        await self._wind_down()
+                finally:
+                    # The application may need time to clean up.
+                    self._clock.autojump_threshold = 0
+                self._scope.cancel()
+
+    async def _run_application(self, node: int) -> None:
+        __tracebackhide__ = True
+        with self._reporting(f"The application on node {node}"), collapse_exception_group(levels=math.inf):
+            call = self._check.application(node, self._cluster.address(node), self._state)
+            if not inspect.isawaitable(call):
+                raise TypeError(f"application must be an async function, but it returned {call!r}")
+            await call
+
+    # The three phases
+
+    async def _start_up(self, nursery: trio.Nursery) -> None:
+        eventually_needs_application = not self._eventually_holds()
+        for node in self._check.config.nodeids:
+            nursery.start_soon(self._run_application, node)
+        if eventually_needs_application:
+            await self._wait_for_eventually()
+        else:
+            await self._wait_for_state_change()
+
+    async def _wait_for_eventually(self) -> None:
+        await self._observe()
+        while not self._eventually_holds():
+            # Once `settle_time` has passed, `_observe` reports the invariant's exception and stops the run.
+            self._step(self._settled_at + self._check.settle_time)
+            await self._observe()
+
+    async def _wait_for_state_change(self) -> None:
+        """Wait for all of `settle_time`, because the first change may not mean that the start is complete."""
+        settle_time = self._check.settle_time
+        initial_state = self._check.state_factory()
+        if initial_state != self._check.state_factory():
+            raise TypeError(
+                "cannot tell whether the application does anything, because two new states are not equal; "
+                "make the state a dataclass, or pass an `eventually` that fails without the application"
+            )
+        await self._observe()
+        has_changed = self._state != initial_state
+        while self._now() < settle_time:
+            self._step(settle_time)
+            await self._observe()
+            has_changed = has_changed or self._state != initial_state
+        if not has_changed:
+            raise RuntimeError(
+                f"the application did not change its state in {settle_time:g} s on a healthy cluster, so "
+                "nothing was tested; record what it does in the state, or raise settle_time"
+            )
+
+    async def _follow_schedule(self) -> None:
+        for event in self._check.schedule:
+            if event.name != "advance":
+                await self._inject(event)
+                continue
+            self._history.append((self._now(), event))
+            end = self._now() + event.arguments[0]
+            while self._now() < end:
+                self._step(end)
+                await self._observe()
+
+    async def _wind_down(self) -> None:
+        await self._settle()
+        if self._check.eventually is not None:
+            for event in self._missing_repairs():
+                await self._inject(event)
+            await self._settle()
+
+    # Time and events
+
+    def _now(self) -> float:
+        return self._clock.current_time()
+
+    def _step(self, end: float) -> None:
+        """Move the clock to the next deadline, but not beyond `end`."""
+        next_deadline = trio.lowlevel.current_statistics().seconds_to_next_deadline
+        self._clock.jump(max(min(next_deadline, end - self._now(), _MAX_STEP), 0))
+
+    async def _settle(self) -> None:
+        while self._now() < (end := self._settled_at + self._check.settle_time):
+            self._step(end)
+            await self._observe()
+
+    async def _inject(self, event: Happening) -> None:
+        self._history.append((self._now(), event))
+        self._settled_at = self._now()
+        event.happen(self._cluster)
+        await self._observe()
+
+    def _missing_repairs(self) -> list[Happening]:
+        """Return the events after which no daemon is busy or denies access."""
+        repairs = [Happening("set_busy", (node, False)) for node in sorted(self._cluster._busy)]
+        repairs += [Happening("deny_access", (node, False)) for node in sorted(self._cluster._denying)]
+        return repairs
+
+    # Invariants
+
+    async def _observe(self) -> None:
+        """Let all tasks run until they are blocked, and check the invariants."""
+        __tracebackhide__ = True
+        await wait_all_tasks_blocked()
+        is_changing = _is_changing(self._cluster.model)
+        if is_changing or self._was_changing:
+            self._settled_at = self._now()
+        self._was_changing = is_changing
+
+        settle_time = self._check.settle_time
+        with self._reporting("`always`"):
+            self._call("always", self._check.always)
+        if self._now() >= self._settled_at + settle_time and not self._missing_repairs():
+            with self._reporting(f"`eventually` (with settle_time={settle_time:g})"):
+                self._call("eventually", self._check.eventually)
+        await trio.lowlevel.checkpoint_if_cancelled()
+
+    def _eventually_holds(self) -> bool:
+        try:
+            self._call("eventually", self._check.eventually)
+        except Exception:  # The state may lack entries until the application has started.
+            return False
+        return True
+
+    def _call(self, name: str, invariant: Callable[[StateT, SimulatedCluster], object] | None) -> None:
+        __tracebackhide__ = True
+        if invariant is None:
+            return
+        result = invariant(self._state, self._cluster)
+        if result is not None:
+            raise TypeError(f"{name} must use assert and return None, but it returned {result!r}")
+
+    # Failures
+
+    def _on_busy_loop(self) -> None:
+        error = RuntimeError("the application is in a busy loop, so virtual time cannot pass; add a sleep")
+        self._fail(error, "The check")
+
+    @contextlib.contextmanager
+    def _reporting(self, subject: str) -> Iterator[None]:
+        __tracebackhide__ = True
+        try:
+            yield
+        except Exception as error:
+            self._fail(error, subject)
+
+    def _fail(self, error: Exception, subject: str) -> None:
+        """Stop the run, and record `error` unless it is a consequence of stopping."""
+        self._scope.cancel()
+        if self.failure is not None:
+            return
+        self.failure = error
+        summary = f"{subject} failed at {self._now():.1f} s"
+        if not self._history:
+            error.add_note(f"{summary}, before the first event.")
+            return
+        lines = [f"{summary}, after these events:"]
+        for moment, event in self._history:
+            lines.append(f"{moment:7.1f} s  Happening({event.name!r}, {event.arguments!r})")
+        error.add_note("\n".join(lines))

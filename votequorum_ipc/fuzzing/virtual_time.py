@@ -1,0 +1,87 @@
+"""Runs a trio program in virtual time, and reproducibly."""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+import time
+from collections.abc import Callable, Iterator
+from typing import Final
+from unittest import mock
+
+import trio
+from hypothesis import Phase, currently_in_test_context, example, given, settings
+from hypothesis import strategies as st
+
+_UPTIME: Final = 1e9
+"""Where the monotonic clocks start. This is so far ahead of the kernel's clocks that a kernel timer for a
+virtual deadline never fires. The watchdog of `run_while_quorate` would otherwise kill the test."""
+
+_MAX_ITERATIONS: Final = 50_000
+"""If trio's loop runs this often while no time passes, the program is in a busy loop."""
+
+
+@contextlib.contextmanager
+def time_module_following(clock: trio.abc.Clock) -> Iterator[None]:
+    """Make the clocks of the `time` module follow `clock`, in the calling thread only.
+
+    The deadlines of `run_while_quorate` and its lock use these clocks, and so do many applications.
+    """
+    thread = threading.get_ident()
+    start_of_run = int(time.time())
+    real_clock_gettime = time.clock_gettime
+
+    def clock_gettime(clock_id: int) -> float:
+        if threading.get_ident() == thread:
+            if clock_id == time.CLOCK_REALTIME:
+                return start_of_run + clock.current_time()
+            if clock_id in (time.CLOCK_MONOTONIC, time.CLOCK_BOOTTIME):
+                return _UPTIME + clock.current_time()
+        return real_clock_gettime(clock_id)
+
+    with mock.patch.multiple(
+        time,
+        clock_gettime=clock_gettime,
+        monotonic=lambda: clock_gettime(time.CLOCK_MONOTONIC),
+        monotonic_ns=lambda: round(clock_gettime(time.CLOCK_MONOTONIC) * 1e9),
+        time=lambda: clock_gettime(time.CLOCK_REALTIME),
+        time_ns=lambda: round(clock_gettime(time.CLOCK_REALTIME) * 1e9),
+    ):
+        yield
+
+
+class BusyLoopDetector(trio.abc.Instrument):
+    """Calls `on_busy_loop` if tasks stay runnable for so long that virtual time will never advance."""
+
+    def __init__(self, on_busy_loop: Callable[[], None]) -> None:
+        self._on_busy_loop = on_busy_loop
+        self._now = 0.0
+        self._iterations = 0
+
+    def before_io_wait(self, timeout: float) -> None:
+        now = trio.current_time()
+        if now != self._now:
+            self._now = now
+            self._iterations = 0
+        self._iterations += 1
+        if self._iterations == _MAX_ITERATIONS:
+            self._on_busy_loop()
+
+
+def call_seeded(function: Callable[[], None]) -> None:
+    """Call `function` with the random seeds that it would have in a hypothesis test.
+
+    trio runs tasks in a random order, and backoffs have jitter. hypothesis seeds both generators for each
+    example, and has no other public way to do that, so we run an example unless we are already in one.
+    """
+    if currently_in_test_context():
+        function()
+        return
+
+    @settings(phases=[Phase.explicit], deadline=None, database=None)
+    @example(None)
+    @given(st.none())
+    def run(_: None) -> None:
+        function()
+
+    run()
