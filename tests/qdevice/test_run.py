@@ -622,7 +622,8 @@ async def test_run_qdevice_raises_if_it_cannot_start(autojump_clock, pair: Simul
     async with QuorumDevice("device", address=address):
         refused = await _raised(lambda: run_qdevice("other", yes, address=address))
         assert type(refused) is Exist
-        assert "'device' is already registered on this node; stop that device first" in str(refused)
+        assert "'device' is already registered on this node" in str(refused)
+        assert "stop that device first" in str(refused)
     assert type(await _raised(lambda: run_qdevice("", yes, address=address))) is InvalidParam
     pair.kill(1)
     assert type(await _raised(lambda: run_qdevice("device", yes, address=address))) is Library

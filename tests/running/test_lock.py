@@ -328,10 +328,10 @@ def test_lock_accepts_config_that_cannot_split_brain() -> None:
         (None, "add 'provider: corosync_votequorum'"),
         (
             _info(InfoFlags.TWONODE),
-            "two_node allows two partitions to be quorate simultaneously; remove that",
+            "two_node allows two partitions to be quorate simultaneously; once all nodes are up, remove that",
         ),
         (_info(InfoFlags.LAST_MAN_STANDING), "last_man_standing allows two partitions"),
-        (_info(InfoFlags.AUTO_TIE_BREAKER), "be quorate simultaneously; use a quorum device"),
+        (_info(InfoFlags.AUTO_TIE_BREAKER), "once all nodes are up, use a quorum device"),
         (_info(InfoFlags.ALLOW_DOWNSCALE), "allow_downscale allows two partitions"),
         (_info(expected=1), "1 of 3 votes; once all nodes are up, run 'votequorum-ipc setexpected 3'"),
         (_info(QUORATE_BY_DEVICE, device=1, total=2), "only 2 of 4 votes until corosync has seen all nodes"),

@@ -60,8 +60,8 @@ def _reasons(status: ClusterStatus, info: NodeInfo) -> Iterator[str]:
 
 def _node_id_changed(status: ClusterStatus) -> str:
     return (
-        f"restart corosync on {name_of(status.node_id, status.names)}: it is still using node id "
-        f"{status.node_id}, but corosync.conf now specifies {status.next_node_id}"
+        f"once all nodes are up, restart corosync on {name_of(status.node_id, status.names)}: it is still "
+        f"using node id {status.node_id}, but corosync.conf now specifies {status.next_node_id}"
     )
 
 

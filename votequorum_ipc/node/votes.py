@@ -126,7 +126,7 @@ class ConfiguredVotes:
         return (
             f"until corosync has seen all nodes, two partitions can be quorate {condition}: one with "
             f"{without_device} of {self.total} votes, and the other nodes with the device; "
-            f"{remedy} in the quorum section of corosync.conf on all nodes"
+            f"once all nodes are up, {remedy} in the quorum section of corosync.conf on all nodes"
         )
 
     def _smallest_rival(self) -> int | None:

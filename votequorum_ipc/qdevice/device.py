@@ -375,8 +375,8 @@ class QuorumDevice:
         if pid is not None:
             raise Exist(
                 f"cannot register quorum device {self._name!r}: corosync-qdevice (pid {pid}) is serving this "
-                "node, and a cluster can have only one quorum device; to replace corosync-qdevice, first "
-                "stop and disable it on all nodes"
+                "node, and a cluster can have only one quorum device; to replace corosync-qdevice, wait "
+                "until all nodes are up, then stop and disable it on all nodes"
             )
 
     async def _register(self, deadline: float) -> None:
@@ -508,14 +508,15 @@ def _explain_name_conflict(name: str, info: NodeInfo) -> str:
     if InfoFlags.QDEVICE_REGISTERED in info.flags:
         return (
             f"cannot register quorum device {name!r}: {existing!r} is already registered on this node; "
-            "stop that device first, or run 'votequorum-ipc qdevice unregister' if its program has exited"
+            "if the node has quorum without it, stop that device first, or run "
+            "'votequorum-ipc qdevice unregister' if its program has exited"
         )
     # Each node remembers the device name until the last device in its partition has been unregistered. As
     # long as a node remembers the name, it announces that name to all other nodes at each membership change
     # (see message_handler_req_exec_votequorum_qdevice_reg).
     return (
         f"cannot register quorum device {name!r}: {existing!r} is already registered on another node. "
-        "All nodes must run the same device, so stop that device first. Its name may also be left over "
-        "from a node that crashed or was partitioned. To clear the name, start and stop that device again "
-        "while all nodes are in the cluster"
+        "All nodes must run the same device, so once all are up, stop that device first. Its name may also "
+        "be left over from a node that crashed or was partitioned. To clear the name, start and stop that "
+        "device again while all nodes are in the cluster"
     )

@@ -40,8 +40,8 @@ _BARRIER: Final = "runtime.votequorum.ev_barrier"
 """The expected votes as of the last start, reload or setexpected."""
 
 MODEL_NOT_SET: Final = (
-    f"{MODEL} is not set, so a quorum device has no votes on this node; add a device section with "
-    "'model: votequorum-ipc' to the quorum section of corosync.conf on all nodes, then reload; "
+    f"{MODEL} is not set, so a quorum device has no votes on this node; once all nodes are up, add a device "
+    "section with 'model: votequorum-ipc' to the quorum section of corosync.conf on all nodes, then reload; "
     "unless every node has one vote, also set 'votes' there and 'expected_votes' in the quorum section "
     "(for a simulated cluster, use votequorum-ipc serve --nodes 2 --device 1)"
 )

@@ -97,10 +97,14 @@ def unsafe_reason(info: NodeInfo | None, nodelist: Mapping[str, Value], *, stric
         )
     for feature in FEATURES:
         if feature.instead and feature.flag in info.flags:
-            return f"{feature.key} allows two partitions to be quorate simultaneously; {feature.instead}"
+            return (
+                f"{feature.key} allows two partitions to be quorate simultaneously; "
+                f"once all nodes are up, {feature.instead}"
+            )
     if InfoFlags.QDEVICE_MASTER_WINS in info.flags:
         return (
-            "master_wins allows two partitions to be quorate simultaneously; disable it on the quorum device"
+            "master_wins allows two partitions to be quorate simultaneously; "
+            "once all nodes are up, disable it on the quorum device"
         )
 
     all_node_votes = sum(node_votes(nodelist).values())
@@ -117,7 +121,7 @@ def unsafe_reason(info: NodeInfo | None, nodelist: Mapping[str, Value], *, stric
     if info.quorate and not has_majority:
         return (
             f"another partition could be quorate too, because quorum requires only {info.quorum} of "
-            f"{total_votes} votes until corosync has seen all nodes; start the missing nodes, or "
+            f"{total_votes} votes until corosync has seen all nodes; start the missing nodes, then "
             f"set expected_votes: {total_votes} in the quorum section of corosync.conf"
         )
     return ""

@@ -20,8 +20,8 @@ from ..common import on_votequorum, options, print_result, printable, run_withou
 def command(name: str | None, timeout: float, as_json: bool, address: str | None) -> None:
     """Unregister this node's quorum device and withdraw its vote.
 
-    Use this if a device's program exited without unregistering. If the program is still running, its next
-    poll will fail.
+    This node loses quorum if it depends on that vote, as it may while another node is down. Use this if a
+    device's program exited without unregistering. If the program is still running, its next poll will fail.
     """
 
     async def unregister(votequorum: Votequorum) -> str:
