@@ -45,6 +45,8 @@ class Faults:
     """Delay of each frame in seconds."""
     loss: float = 0.0
     """The fraction of frames that are lost."""
+    max_size: int = _LARGEST
+    """Larger frames are lost, as on a path with a wrong MTU."""
 
 
 SOUND: Final = Faults()
@@ -105,7 +107,7 @@ class FaultyCable:
         if kind == socket.PACKET_OUTGOING:
             return
         faults = self._faults_of(frame)
-        if self._random.random() < faults.loss:
+        if self._random.random() < faults.loss or len(frame) - _VNET_HEADER > faults.max_size:
             return
         heapq.heappush(self._late, (time.monotonic() + faults.delay, next(self._numbers), target, frame))
 

@@ -489,7 +489,7 @@ async def test_no_background_tasks_or_threads(shm_daemon: Daemon) -> None:
 async def test_watcher_uses_few_connections_and_requests(
     shm_daemon: Daemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A watcher holds four connections. A query costs one request per member, plus six."""
+    """A watcher holds four connections. A query costs one request per member, plus seven."""
     # Don't repeat slow requests on a new connection.
     monkeypatch.setattr(follow, "ATTEMPT_TIMEOUTS", (math.inf,))
     monkeypatch.setitem(services.Reconnecting.__init__.__kwdefaults__, "limits", ())
@@ -514,17 +514,17 @@ async def test_watcher_uses_few_connections_and_requests(
         await other.setvotes(1, 5)
         await until(watcher, lambda view: view.expected_votes == 5)
         assert requests
-        assert requests % (1 + 6) == 0
+        assert requests % (1 + 7) == 0
         requests = 0
         await watcher.current()
-        assert requests == 1 + 6
+        assert requests == 1 + 7
 
 
 # --- with the simulator ---
 
 
 async def test_membership_change_needs_few_requests(autojump_clock, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A membership change costs one request per member, plus six."""
+    """A membership change costs one request per member, plus nine."""
     prepared, requests = Connection._new_call, 0
 
     def counted(connection: Connection, *args: Any) -> Any:
@@ -541,13 +541,13 @@ async def test_membership_change_needs_few_requests(autojump_clock, monkeypatch:
         cluster.reform(1)
         view = await anext(watcher)
     assert [type(change) for change in view.changes] == [MembershipChanged]
-    assert (len(view.members), requests) == (16, 16 + 6)
+    assert (len(view.members), requests) == (16, 16 + 9)
 
 
 async def test_expected_votes_change_needs_few_requests(
     autojump_clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The watcher sends one request for each of the 16 nodes, and six more."""
+    """The watcher sends one request for each of the 16 nodes, and seven more."""
     prepared, requests = Connection._new_call, 0
 
     def counted(connection: Connection, *args: Any) -> Any:
@@ -565,7 +565,7 @@ async def test_expected_votes_change_needs_few_requests(
         await operator.setexpected(17)
         views = await until(watcher, lambda view: view.expected_votes == 17)
     assert [ExpectedVotesChanged(17) in view.changes for view in views] == [True]
-    assert requests == 16 + 6
+    assert requests == 16 + 7
 
 
 async def test_slow_consumer_receives_all_changes() -> None:

@@ -288,7 +288,7 @@ async def test_busy_daemon_is_retried_every_100_ms(
     monkeypatch.setattr(Quorum, "getquorate", busy)
     async with simulated_cluster(3) as cluster, watch_quorum(cluster.address(1)) as watcher:
         assert (await anext(watcher)).state is QuorumState.QUORATE
-    assert [later - earlier for earlier, later in pairwise(times)] == pytest.approx([0.1] * 3)
+    assert [later - earlier for earlier, later in pairwise(times[:4])] == pytest.approx([0.1] * 3)
 
 
 @pytest.mark.parametrize("patience", [0.5, 5])

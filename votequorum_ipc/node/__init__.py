@@ -1,7 +1,7 @@
 """A high-level view of one node (quorum, links and statistics), built on the service clients.
 
 - `follow` reads a consistent status from one daemon, using the notifications that `announced` collects. It
-  asks `ring_check` whether the daemon's ring can be trusted.
+  asks `ring_check` whether the daemon's ring can be trusted, which uses `pauses` and `token_probe`.
 - `poller` does the same across daemon restarts. It relies on `services` to reconnect, and on `liveness` for
   its deadlines.
 - `watch` turns the results into views. It relies on `sharing` to let concurrent callers share a query,

@@ -8,7 +8,7 @@ inconsistent, we retry the whole query.
 
 After the totem token is lost, votequorum keeps reporting its old decision until it has made a new one for the
 next ring. We therefore only trust a decision if it belongs to the current ring, and if cmap's statistics show
-that the token is still circulating and that corosync hasn't just been paused (see `ring_check`).
+that this ring is still passing its token (see `ring_check`).
 
 While the nodes are synchronizing, votequorum is the only service that responds on existing connections. If a
 decision is still pending, we therefore build the status without querying the other services.
@@ -117,6 +117,7 @@ class Follower:
         self._announced: Announced
         self._has_quorum_model_1 = False
         self._connections = contextlib.AsyncExitStack()
+        self._connections.push_async_callback(self.ring_check.aclose)
         self._quorum: Quorum | None = None
         self._votequorum: Votequorum | None = None
         self._cmap: Cmap | None = None
@@ -425,12 +426,17 @@ class Follower:
             return None
         await self._retry_cmap()
         started_at = steady_time()
+        statistics = self.services.statistics.current
         status = await self._query()
         self._is_deferring = False
         # The statistics come last, so that they show a pause that has interrupted the query.
         checked_at = steady_time()
         if not await self.ring_check.is_intact(self._announced.ring_id, self.failover):
             return None
+        if self.services.statistics.current is not statistics and self._quorum is not None:
+            # The next ring may have formed since the query. corosync serves the statistics on a new
+            # connection even then, but it defers this request until it has announced that ring.
+            await self._quorum.getquorate()
         if self.drain() or status is None:
             self.inconsistent = True
             raise TryAgain(_INCONSISTENT)

@@ -1,7 +1,17 @@
 """Checks corosync's statistics for signs that its ring is broken, although it still reports that ring.
 
-There are two signs: the token hasn't arrived for longer than the token timeout, or corosync has just been
-paused (see `pauses`). If the statistics are unavailable, we have to assume that the ring is intact.
+There are three signs:
+
+- The token hasn't arrived for longer than the token timeout.
+- corosync has just been paused (see `pauses`).
+- The next ring is forming. In totem's recovery state, it passes its token several times before corosync
+  announces it, which takes seconds on a busy machine or a slow network.
+
+The statistics alone can't rule out the last two. They count a token that a neighbor keeps retransmitting
+after a pause, and they miss the end of a recovery that fails with FAILED TO RECEIVE. If either is in doubt,
+`token_probe` settles it.
+
+If the statistics are unavailable, we have to assume that the ring is intact.
 
 Sources: corosync's exec/main.c, exec/stats.c and exec/totemsrp.c.
 """
@@ -10,7 +20,7 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from .._runtime.backend import steady_time
@@ -21,6 +31,7 @@ from .failover import FailoverTimes
 from .links import SCHEDULING_MISS_KEYS, scheduling_misses
 from .pauses import PauseDetector
 from .services import Services
+from .token_probe import TokenProbe
 
 _TOKEN_AGE_KEY: Final = "stats.srp.time_since_token_last_received"
 """The time since the token last arrived, in milliseconds. corosync updates it every 1.5 seconds."""
@@ -34,8 +45,9 @@ _RING_COUNT_KEY: Final = "stats.srp.operational_entered"
 """The statistic that counts how many rings have formed. Unlike the token age, it doesn't lag: corosync
 updates it as soon as a ring forms."""
 _RECOVERY_COUNT_KEY: Final = "stats.srp.recovery_entered"
-"""The statistic that counts how often totem has entered its recovery state, in which a new ring passes its
-token before it is announced."""
+"""The statistic that counts how often totem has entered its recovery state."""
+_RECOVERY_END_KEYS: Final = (_RING_COUNT_KEY, "stats.srp.recovery_token_lost")
+"""The statistics that count how often totem has left its recovery state: with a new ring, or without one."""
 _TOKEN_COUNT_KEY: Final = "stats.srp.orf_token_rx"
 """The statistic that counts the tokens received. It doesn't lag either."""
 _NEWEST_MISS_KEY: Final = "stats.schedmiss.0.timestamp"
@@ -59,53 +71,83 @@ class RingCheck:
         self._token_seen_after = -math.inf
         """A lower bound on the time when corosync last received the token."""
         self._ring_id: RingId | None = None
-        """The ring of the last check."""
-        self._counts_in_doubt: tuple[int, int] | None = None
-        """The values of `_RING_COUNT_KEY` and `_RECOVERY_COUNT_KEY` when we first doubted the ring, or None
-        if we trust it."""
+        """The ring of the last check that could read the statistics."""
+        self._recoveries = 0
+        """The value of `_RECOVERY_COUNT_KEY` at that check."""
+        self._has_left_ring = False
+        """Whether totem has started a recovery since we first saw the ring."""
+        self._needs_probe = False
+        self._probe = TokenProbe(services)
+
+    async def aclose(self) -> None:
+        """Close the connection of a pending probe."""
+        await self._probe.aclose()
 
     async def is_intact(self, ring_id: RingId, failover: FailoverTimes) -> bool:
-        """Return True, unless the statistics show a lost token, a pause, or a ring forming after either."""
+        """Return True, unless the statistics show a lost token, a pause, or that the next ring is forming."""
+        # The recovery count comes after the token age, which a recovery resets.
+        keys = [_TOKEN_AGE_KEY, _NEWEST_MISS_KEY, _RECOVERY_COUNT_KEY]
         if ring_id != self._ring_id:
-            self._ring_id = ring_id
-            self._counts_in_doubt = None
-        values = await self._read_statistics([_TOKEN_AGE_KEY, _NEWEST_MISS_KEY])
+            keys += _RECOVERY_END_KEYS
+        values = await self._read_statistics(keys)
         self.is_informed = bool(values)
+        await self._track_recoveries(ring_id, values)
+
         misses = []
         if values.get(_NEWEST_MISS_KEY) not in (None, self.pauses.newest_miss):
             misses = scheduling_misses(await self._read_statistics(SCHEDULING_MISS_KEYS))
         self.pauses.on_misses(misses, steady_time(), time.time(), failover)
         is_suspect = self.pauses.is_suspect(steady_time())
         if is_suspect:
+            await self._doubt_ring()
             token_count = await self._read_counter(_TOKEN_COUNT_KEY)
             self.pauses.on_ring(ring_id, token_count, steady_time())
             is_suspect = not await self._wait_until_trusted()
+
         has_token = await self._has_token(values.get(_TOKEN_AGE_KEY), failover)
         self.has_lost_token = has_token is False
-        looks_intact = has_token is True and not is_suspect
-        if looks_intact and self._counts_in_doubt is None:
-            return True
-        if await self._is_next_ring_forming():
+        if is_suspect or not has_token:
             return False
-        if looks_intact:
-            self._counts_in_doubt = None
-        return looks_intact
+        if self._needs_probe and self.is_informed:
+            return await self._passes_probe()
+        return True
 
-    async def _is_next_ring_forming(self) -> bool:
-        """Return whether another ring has started to form since we first doubted the current one.
-
-        A new ring passes its token several times before corosync announces it, which takes a while on a busy
-        machine or a slow network. The statistics include these tokens, so the old ring looks intact.
-        """
-        # In this order, a ring that forms between the two reads only misleads us until the next check.
-        values = await self._read_statistics([_RING_COUNT_KEY, _RECOVERY_COUNT_KEY])
-        rings = values.get(_RING_COUNT_KEY)
+    async def _track_recoveries(self, ring_id: RingId, values: Mapping[str, Value]) -> None:
+        """Doubt the ring if totem may have started to form the next one."""
         recoveries = values.get(_RECOVERY_COUNT_KEY)
-        if not isinstance(rings, int) or not isinstance(recoveries, int):
-            return False
-        if self._counts_in_doubt is None or self._counts_in_doubt[0] != rings:
-            self._counts_in_doubt = (rings, recoveries)
-        return recoveries > self._counts_in_doubt[1]
+        if not isinstance(recoveries, int):
+            return
+        if ring_id != self._ring_id:
+            await self._probe.reset()
+            ends = [values.get(key) for key in _RECOVERY_END_KEYS]
+            self._needs_probe = recoveries > sum(count for count in ends if isinstance(count, int))
+            self._has_left_ring = False
+        elif recoveries > self._recoveries:
+            await self._doubt_ring()
+            self._has_left_ring = True
+        self._ring_id = ring_id
+        self._recoveries = recoveries
+
+    async def _doubt_ring(self) -> None:
+        """Require a probe that starts after this call."""
+        self._needs_probe = True
+        await self._probe.reset()
+
+    async def _passes_probe(self) -> bool:
+        """Return whether the probe has cleared the doubt about the ring."""
+        try:
+            if not await self._probe.has_seen_token():
+                return False
+        except BadHandle:
+            raise
+        except CsError:
+            # Without cpg, only a doubt that the next ring is certain to end may count.
+            if self._has_left_ring:
+                return False
+        self._needs_probe = False
+        self._has_left_ring = False
+        await self._probe.reset()
+        return True
 
     async def _wait_until_trusted(self) -> bool:
         """Return whether the ring can be trusted. If that is only a matter of a moment, wait for it."""

@@ -5,9 +5,12 @@ from __future__ import annotations
 import enum
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from .nodes import RingId
+
+_PROBE_GROUP_PREFIX: Final = "votequorum-ipc-probe:"
+"""The start of the group names that `node.token_probe` uses."""
 
 
 class CpgReason(enum.IntEnum):

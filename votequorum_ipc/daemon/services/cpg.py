@@ -9,13 +9,14 @@ from typing import Any, ClassVar
 from ...cluster.groups import Process
 from ...cluster.messages import CpgFragment, CpgJoin, CpgLeave, CpgMcast
 from ...errors import CsErrorCode, MessageError
-from ...types import PROCESSOR_COUNT_MAX, CpgConfchg, CpgMessage, CpgTotemConfchg
+from ...types import PROCESSOR_COUNT_MAX, CpgAddress, CpgConfchg, CpgMessage, CpgReason, CpgTotemConfchg
+from ...types.cpg import _PROBE_GROUP_PREFIX
 from ...wire import Layout
 from ...wire import cpg as wire
 from ..connection import ServerConnection
 from ..limits import MAX_GROUP_OUTBOX_BYTES, MAX_HANDLES
 from ..node.local import LocalNode
-from ..service import Route, routes
+from ..service import Route, routes, status
 from .base import ModelService, Reply, encoder, forward, reply
 
 
@@ -62,6 +63,17 @@ class CpgService(ModelService):
         super().disconnected(client)
         del self._iterators[client]
 
+    def _join(self, client: ServerConnection, request: Any) -> None:
+        is_probe = request.group_name.startswith(_PROBE_GROUP_PREFIX)
+        if is_probe and self.engine.model.latency is not None and self.local.statistics.has_token:
+            # A watcher's probe must not wait for the latency, because virtual time may stand still.
+            member = CpgAddress(self.nodeid, request.pid)
+            event = CpgConfchg(request.group_name, (member,), left={}, joined={member: CpgReason.JOIN})
+            client.respond(status(wire.JOIN_RESPONSE, CsErrorCode.OK))
+            client.notify(_encode_confchg(event))
+        else:
+            self.submit(client, wire.JOIN, _convert_join(request))
+
     def _membership(self, client: ServerConnection, request: Any) -> Reply:
         members: list[bytes] = []
         for nodeid, pid, group in self.node.groups.processes:
@@ -96,7 +108,7 @@ class CpgService(ModelService):
         return CsErrorCode.OK
 
     routes: ClassVar[dict[int, Route]] = routes(
-        forward(wire.JOIN, _convert_join),
+        (wire.JOIN, _join),
         forward(wire.LEAVE, lambda m: CpgLeave(m.group_name, m.pid)),
         forward(wire.MCAST, lambda m: CpgMcast(m.message)),
         forward(wire.PARTIAL_MCAST, lambda m: CpgMcast(m.message, m.msglen, m.type)),

@@ -1,0 +1,69 @@
+"""Proves that a ring is passing its token, by joining a cpg group.
+
+corosync completes a join when totem has sent it, which takes a valid token of an operational ring. Unlike the
+statistics, a join can't be misled by a retransmitted token, or by the tokens of a ring that is still forming.
+However, it involves every node, and takes seconds on a slow network. It is therefore only used in doubt, and
+it continues between queries.
+
+Sources: corosync's exec/cpg.c, and `orf_token_mcast` in exec/totemsrp.c.
+"""
+
+from __future__ import annotations
+
+import os
+from typing import Final
+
+from .._runtime.silence import move_on_after_silence, wait_for_daemon
+from ..cpg import SERVICE, Cpg
+from ..ipc import connect, sibling
+from ..types.cpg import _PROBE_GROUP_PREFIX
+from .services import ReconnectBackoff, Reconnecting, Services
+
+_JOIN_WAIT: Final = 0.03
+"""How long a query waits for the join that it has sent, in seconds. That is enough on a local network."""
+
+
+class TokenProbe:
+    """One cpg join at a time. There is a connection only while a join is pending."""
+
+    def __init__(self, services: Services) -> None:
+        self._services = services
+        self._group = ""
+        # With the node's shared backoff, a refusal by cpg would also block the other services.
+        self._cpg = Reconnecting(ReconnectBackoff(), self._connect, _disconnect, limits=())
+
+    async def has_seen_token(self) -> bool:
+        """Start a join unless one is pending, and return whether it has completed.
+
+        Raises:
+            CsError: If cpg is unavailable.
+        """
+        return await self._cpg.call(self._join)
+
+    async def reset(self) -> None:
+        """Discard the join, so that only a token that arrives from now on counts."""
+        await self._cpg.drop(self._cpg.current)
+
+    async def aclose(self) -> None:
+        """Close the connection for good."""
+        await self._cpg.aclose()
+
+    async def _connect(self) -> Cpg:
+        # `Cpg.initialize` would take 3 MiB of shared memory, for messages that we never send.
+        address = sibling(self._services.address, SERVICE)
+        connection = await connect(SERVICE, address=address, server_uids=self._services.server_uids)
+        # In a group of its own, the only event is our own join.
+        self._group = _PROBE_GROUP_PREFIX + os.urandom(8).hex()
+        return Cpg(connection, callbacks={}, flags=0)
+
+    async def _join(self, cpg: Cpg) -> bool:
+        connection = cpg.connection
+        if cpg.member is None:
+            await cpg.join(self._group)
+            with move_on_after_silence(_JOIN_WAIT):
+                await wait_for_daemon(lambda: not connection.has_news(), connection.wait_for_news)
+        return connection.queued_events() > 0
+
+
+async def _disconnect(cpg: Cpg) -> None:
+    await cpg.connection.aclose()
