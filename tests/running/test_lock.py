@@ -193,7 +193,7 @@ async def test_lock_is_lost_if_config_becomes_unsafe(
         await cfg.reload_config()
         while (permission := await permit.next_permission()).deadline is not None:
             pass
-        assert permission.reason.startswith("unsafe (or use --fenced")
+        assert permission.reason.startswith("unsafe (or use fenced=True")
         await permit.release(final=True)
 
 
@@ -531,6 +531,7 @@ async def test_lms_warns_once_and_runs(virtual_time, caplog, model, algorithm, f
     for message in caplog.messages:
         assert "with lms," in message
         assert "ffsplit" in message
+        assert "use fenced=True" in message
         # After only a reload, the warning is gone, but corosync-qdevice still uses lms.
         assert "stop corosync-qdevice on all nodes" in message
 

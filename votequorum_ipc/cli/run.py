@@ -72,7 +72,7 @@ def command(
     if not command[0]:
         raise click.UsageError("COMMAND must not be empty")
     try:
-        permit = make_permit(lock, stop_within, fenced, address, _warn)
+        permit = make_permit(lock, stop_within, fenced, address, _warn, fenced_option="--fenced")
     except InvalidParam as error:
         raise click.UsageError(printable(str(error))) from None
     try:

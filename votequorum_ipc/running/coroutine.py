@@ -111,6 +111,7 @@ def make_permit(
     fenced: bool,
     address: str | os.PathLike[str] | None,
     warn: Callable[[str], None] = _log.warning,
+    fenced_option: str = "fenced=True",
 ) -> Permit:
     """Return a `LockPermit` if `lock` is given, otherwise a `QuorumPermit`.
 
@@ -121,7 +122,9 @@ def make_permit(
         return QuorumPermit(address)
     if not isinstance(lock, str):
         raise InvalidParam(f"lock must be a str, got {lock!r}")
-    return LockPermit(lock, stop_within=stop_within, fenced=fenced, address=address, warn=warn)
+    return LockPermit(
+        lock, stop_within=stop_within, fenced=fenced, address=address, warn=warn, fenced_option=fenced_option
+    )
 
 
 @contextlib.contextmanager

@@ -28,8 +28,6 @@ from .settings import Settings, read_settings
 _RESPONSE_TIMEOUT: Final = 10.0
 """How long to wait for corosync to accept a connection and respond, in seconds."""
 
-_FENCED_HINT: Final = " (or use --fenced if your cluster fences failed nodes)"
-
 _log = logging.getLogger(__package__)
 
 
@@ -44,6 +42,7 @@ class LockPermit:
             configuration allows two partitions to be quorate simultaneously.
         address: The address of corosync's services.
         warn: Called with each new warning about the configuration.
+        fenced_option: How the user sets `fenced`, for messages.
 
     Raises:
         InvalidParam: The name or address is invalid, or `stop_within` is infinite.
@@ -57,6 +56,7 @@ class LockPermit:
         fenced: bool = False,
         address: str | os.PathLike[str] | None = None,
         warn: Callable[[str], None] = _log.warning,
+        fenced_option: str = "fenced=True",
     ) -> None:
         if stop_within == math.inf:
             raise InvalidParam(
@@ -66,6 +66,7 @@ class LockPermit:
         self._address = address
         self._stop_within = stop_within
         self._fenced = fenced
+        self._fenced_hint = f" (or use {fenced_option} if your cluster fences failed nodes)"
         self._warn = warn
         self._last_warning = ""
         default_terms = Terms(FailoverTimes.of({}).total, stop_within)
@@ -208,12 +209,12 @@ class LockPermit:
 
     def _check_safety(self, settings: Settings, at_startup: bool) -> None:
         if settings.warning and settings.warning != self._last_warning:
-            self._warn(settings.warning + _FENCED_HINT)
+            self._warn(settings.warning + self._fenced_hint)
         self._last_warning = settings.warning
 
         unsafe_reason = settings.unsafe_reason
         if unsafe_reason:
-            unsafe_reason += _FENCED_HINT
+            unsafe_reason += self._fenced_hint
             # An unsafe configuration is fatal at startup, unless it includes a quorum device. In that case,
             # it may become safe once corosync has seen more nodes.
             if at_startup and not settings.terms.device:
