@@ -79,9 +79,9 @@ def test_lock_survives_corosync_restart(cluster3: Cluster, tmp_path: Path) -> No
         assert log.count(" starts: ") == 1
 
 
-@pytest.mark.thorough
-def test_takeover_with_two_nodes_and_qnetd(start_cluster: StartCluster, tmp_path: Path) -> None:
-    """If the other node fails, the holder keeps the lock. If the holder fails, the other node takes over."""
+@pytest.fixture
+def pair_with_qnetd(start_cluster: StartCluster, tmp_path: Path) -> Cluster:
+    """Two nodes that run corosync-qdevice, with corosync-qnetd on the switch."""
     require_program("corosync-qdevice", "corosync-qdevice")
     require_program("corosync-qnetd", "corosync-qnetd")
     arbitrator = "192.0.2.100"
@@ -95,6 +95,22 @@ def test_takeover_with_two_nodes_and_qnetd(start_cluster: StartCluster, tmp_path
     for node in nodes:
         node.run(["mkdir", "/run/corosync-qdevice"], check=True)
         node.host.start(["corosync-qdevice", "-f"], tmp_path / "qdevice.log")
+    return nodes
+
+
+@pytest.mark.extended
+def test_takeover_with_quorum_device(pair_with_qnetd: Cluster, tmp_path: Path) -> None:
+    """The surviving node has quorum only through the device's vote."""
+    with lock_cluster(pair_with_qnetd, tmp_path, STOP_WITHIN) as contenders:
+        downtime = contenders.measure(EVENTS["the node is isolated"])
+        assert downtime > 0, "the command ran on both nodes"
+        assert not contenders.overlaps()
+
+
+@pytest.mark.thorough
+def test_takeover_with_two_nodes_and_qnetd(pair_with_qnetd: Cluster, tmp_path: Path) -> None:
+    """If the other node fails, the holder keeps the lock. If the holder fails, the other node takes over."""
+    nodes = pair_with_qnetd
     with lock_cluster(nodes, tmp_path, STOP_WITHIN) as contenders:
         first = contenders.holder()
         other = 3 - first
