@@ -139,7 +139,9 @@ async def fail_recovery(cluster, cable):
 @pytest.mark.parametrize("network", [SOUND, SLOW], ids=["fast", "slow"])
 async def test_node_is_quorate_after_failed_recovery(start_cluster, network):
     """corosync doesn't count the end of such a recovery, so the node seems to be in it forever."""
-    cluster = start_cluster(Config(nodes=(Node(1), Node(2)), totem={"token": 3000, "fail_recv_const": 500}))
+    # The recovery must fail before totem starts to hold the token, which slows every rotation.
+    totem = {"token": 3000, "fail_recv_const": 200, "seqno_unchanged_const": 300}
+    cluster = start_cluster(Config(nodes=(Node(1), Node(2)), totem=totem))
     with FaultyCable(cluster.switch, 1, 2) as cable:
         await fail_recovery(cluster, cable)
         cable.set(0, network)
