@@ -137,6 +137,14 @@ def test_idle_application_fails(eventually):
         check(application=idle, eventually=eventually)
 
 
+def test_records_of_invariant_are_no_activity():
+    def record(state, cluster):
+        state.add(trio.current_time())
+
+    with pytest.raises(RuntimeError, match="did not change its state"):
+        check(application=idle, always=record)
+
+
 def test_idle_application_fails_eventually():
     with pytest.raises(AssertionError) as failure:
         check(event("kill", 1, 2), application=idle, eventually=quorate_nodes_write)

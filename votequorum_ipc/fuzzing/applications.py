@@ -8,6 +8,7 @@ order in which trio runs the tasks of one instant.
 from __future__ import annotations
 
 import contextlib
+import copy
 import inspect
 import math
 from collections.abc import Awaitable, Callable, Iterable, Iterator
@@ -80,6 +81,8 @@ def check_application(
         ValueError: If `settle_time` or an event is invalid.
     """
     __tracebackhide__ = True
+    if not isinstance(schedule, Iterable):
+        raise TypeError(f"schedule must be a sequence of events, got {type(schedule).__name__}")
     check = _Check(application, config, tuple(schedule), state_factory, always, eventually, settle_time)
     run = _Run(check)
     call_seeded(run.run)
@@ -215,23 +218,27 @@ class _Run(Generic[StateT]):
     async def _wait_for_state_change(self) -> None:
         """Wait for all of `settle_time`, because the first change may not mean that the start is complete."""
         settle_time = self._check.settle_time
-        initial_state = self._check.state_factory()
-        if initial_state != self._check.state_factory():
+        if self._check.state_factory() != self._check.state_factory():
             raise TypeError(
                 "cannot tell whether the application does anything, because two new states are not equal; "
                 "make the state a dataclass, or pass an `eventually` that fails without the application"
             )
-        await self._observe()
-        has_changed = self._state != initial_state
-        while self._now() < settle_time:
-            self._step(settle_time)
+        while not await self._changes_state():
             await self._observe()
-            has_changed = has_changed or self._state != initial_state
-        if not has_changed:
-            raise RuntimeError(
-                f"the application did not change its state in {settle_time:g} s on a healthy cluster, so "
-                "nothing was tested; record what it does in the state, or raise settle_time"
-            )
+            if self._now() >= settle_time:
+                raise RuntimeError(
+                    f"the application did not change its state in {settle_time:g} s on a healthy cluster, "
+                    "so nothing was tested; record what it does in the state, or raise settle_time"
+                )
+            self._step(settle_time)
+        await self._observe()
+        await self._settle()
+
+    async def _changes_state(self) -> bool:
+        """Let the application run, and return whether it changes the state. The invariants may do so too."""
+        before = copy.deepcopy(self._state)
+        await wait_all_tasks_blocked()
+        return self._state != before
 
     async def _follow_schedule(self) -> None:
         for event in self._check.schedule:
