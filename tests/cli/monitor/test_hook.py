@@ -6,7 +6,6 @@ import contextlib
 import http.server
 import json
 import os
-import re
 import shlex
 import shutil
 import signal
@@ -471,21 +470,8 @@ async def test_webhook_posts_each_change(received: tuple[str, list[dict[str, Any
 def test_systemd_unit_is_valid(tmp_path: Path) -> None:
     unit = (ROOT / "contrib" / "votequorum-monitor@.service").read_text()
     copy = tmp_path / "votequorum-monitor@test.service"
-    copy.write_text(unit.replace("ExecStart=votequorum-ipc", "ExecStart=/bin/true"))
+    copy.write_text(unit.replace("votequorum-ipc monitor --exec", "/bin/true --exec"))
     done = subprocess.run(
         ["systemd-analyze", "verify", str(copy)], capture_output=True, text=True, check=False
     )
     assert done.stderr == ""
-
-
-def test_systemd_unit_variables_match_monitor() -> None:
-    """If monitor is killed, the unit runs the command with the variables that monitor would set."""
-    unit = (ROOT / "contrib" / "votequorum-monitor@.service").read_text()
-    told = dict(re.findall(r"(QUORUM_\w+)=(\S*)", unit))
-    variables = hook._variables(hook._payload(notice("stopped", ""), None, 0))
-    # The unit doesn't set the timestamps, and QUORUM_CHANGE_EVENT would only duplicate QUORUM_CHANGE.
-    expected = variables.keys() - {"QUORUM_TIME", "QUORUM_CHANGE_EVENT", "QUORUM_CHANGE_TIME"}
-    assert told.keys() == expected
-    # The unit uses shorter wording for the human-readable variables.
-    for name in expected - {"QUORUM_TEXT", "QUORUM_REASON"}:
-        assert told[name] == variables[name]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import os
 import time
 from collections.abc import Callable
 from functools import partial
@@ -13,6 +14,7 @@ from rich.text import Text
 
 from ..._process.session import SessionCommand
 from ...node.notices import STYLES, Notice
+from ...qdevice.systemd import Notifier
 from ..common import json_text, options, run, seconds_option, until_interrupted
 from ..common.output import LossyOutput
 from ..common.tables import rendered, status_text
@@ -92,7 +94,26 @@ def command(
         show = partial(_show, LossyOutput().line, as_json)
         all_events = frozenset().union(*KINDS.values())
         hook = Hook(hook_command, on or all_events, exec_timeout, report=show)
-    run(partial(until_interrupted, partial(monitor, address, patience, show, hook)), as_json=as_json)
+
+    async def main() -> None:
+        # systemd only sets this variable for the commands that it runs when a unit stops.
+        if hook is not None and "SERVICE_RESULT" in os.environ:
+            await _after_unit_stop(hook)
+            return
+        Notifier().notify(READY="1")
+        await monitor(address, patience, show, hook)
+
+    run(partial(until_interrupted, main), as_json=as_json)
+
+
+async def _after_unit_stop(hook: Hook) -> None:
+    """Tell the hook that the unit's monitor is gone, unless that monitor has already done so.
+
+    The unit repeats the monitor's command line in ExecStopPost=, so the hook runs with the same options.
+    """
+    exited = os.environ.get("EXIT_CODE") == "exited"
+    if not (exited and hook.runs_on_exit):
+        await hook.report_stopped()
 
 
 def _show(write: Callable[[str], None], as_json: bool, notice: Notice) -> None:

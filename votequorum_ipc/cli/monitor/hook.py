@@ -104,9 +104,18 @@ class Hook:
         """
         while self._queue:
             self._drop_oldest()
+        if self.runs_on_exit:
+            await self.report_stopped()
+
+    @property
+    def runs_on_exit(self) -> bool:
+        """Whether `--on` selects the "stopped" event."""
+        return "stopped" in self._events
+
+    async def report_stopped(self) -> None:
+        """Run the command for the "stopped" event."""
         change = notice("stopped", "monitor has stopped: quorum changes will no longer be reported")
-        if change.event in self._events:
-            await self._run_command(change, None)
+        await self._run_command(change, None)
 
     def _drop_oldest(self) -> None:
         self._queue.popleft()
