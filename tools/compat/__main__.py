@@ -15,10 +15,11 @@ from pathlib import Path
 
 from votequorum_ipc import __version__
 
-from . import clone, prerequisites, results, site_packages
+from . import clone, prerequisites, results, site_packages, systemd_machine
 from .cells import CELLS, Cell, Mode, select_cells
 from .chroot import ROOT, Chroot, SetupError, export
 from .machine import Machine, last_report
+from .package import Builder
 from .results import Outcome, Versions
 
 REPORT = "report.xml"
@@ -108,6 +109,8 @@ class Matrix:
         chroot.create(log)
         if cell.mode is Mode.DAEMON_ONLY:
             return self._with_chroot_daemon(cell, chroot, log)
+        if cell.mode is Mode.SYSTEMD:
+            return self._under_systemd(cell, chroot, log)
         return self._in_chroot(cell, chroot, log)
 
     def _in_clone(self, cell: Cell, log: Path) -> Outcome:
@@ -145,6 +148,12 @@ class Matrix:
         wrapper.chmod(0o755)
         env = self._host_environment(cell, {"COROSYNC": str(wrapper)})
         return self.run_cell(cell, env, log, replace(_versions(chroot.run), python=_host_python_version()))
+
+    def _under_systemd(self, cell: Cell, chroot: Chroot, log: Path) -> Outcome:
+        image = self.directory / f"{cell.name}.image"
+        systemd_machine.build_image(chroot, Builder(self.directory).build(), image)
+        env = self._host_environment(cell, {systemd_machine.IMAGE_VARIABLE: str(image)})
+        return self.run_cell(cell, env, log, _versions(chroot.run))
 
     def _host_environment(self, cell: Cell, environment: dict[str, str]) -> Environment:
         """Prepare to run the tests directly on this machine, with the current Python."""
@@ -193,7 +202,7 @@ class Matrix:
     def run_cell(self, cell: Cell, env: Environment, log: Path, versions: Versions) -> Outcome:
         """Run a cell's tests, then run the failed tests alone, to tell whether load is the cause."""
         # Under emulation, corosync leaves little CPU time for other workers.
-        workers = 1 if cell.emulator else self._workers
+        workers = 1 if cell.emulated else self._workers
         parallel = self._pytest(cell, env, log, workers, cell.paths)
         if parallel is None:
             return Outcome(cell, versions, problem="pytest exited without a report; see the cell's log")
@@ -212,7 +221,7 @@ class Matrix:
     ) -> results.Report | None:
         report = env.checkout / REPORT
         report.unlink(missing_ok=True)
-        timeout = 900 if cell.emulator else 300
+        timeout = 900 if cell.emulated else 300
         options = ["-v", "-p", "no:cacheprovider", f"--timeout={timeout}"]
         options += [f"--junitxml={env.mounted_at / report.name}", "--override-ini=junit_family=xunit1"]
         if workers > 1:

@@ -20,6 +20,7 @@ class Mode(enum.Enum):
     DAEMON_ONLY = "this machine's Python, the chroot's corosync"
     PREFIX = "this machine's Python, corosync from a directory"
     REFUSAL = "the chroot's Python, which the library must reject"
+    SYSTEMD = "this machine's Python, our Debian packages in an emulated machine"
     PACKAGE = "no tests; the chroot is used to build or install the Debian package"
 
 
@@ -81,6 +82,29 @@ DAEMON_TESTS = (
 
 PLATFORM_TESTS = ("tests/ring/test_platform.py",)
 
+SYSTEMD_PACKAGES = (
+    "corosync",
+    "curl",
+    "dbus",
+    "iproute2",
+    "linux-image-cloud-amd64",
+    "procps",
+    "prometheus-node-exporter",
+    "python3",
+    "python3-click",
+    "python3-construct",
+    "python3-dpkt",
+    "python3-jinja2",
+    "python3-prometheus-client",
+    "python3-rich",
+    "python3-trio",
+    "systemd",
+    "systemd-sysv",
+    "tiny-initramfs",  # The kernel's package requires a generator, and this is the fastest.
+    "udev",
+)
+"""A bootable system, the dependencies of our Debian packages, and the tools that the checks use."""
+
 
 @dataclass(frozen=True)
 class Cell:
@@ -107,6 +131,10 @@ class Cell:
     user: User = User.ROOT
     conda_python: str = ""
     """The version of Python to install from conda-forge; empty for the system's Python."""
+
+    @property
+    def emulated(self) -> bool:
+        return bool(self.emulator) or self.mode is Mode.SYSTEMD
 
 
 CELLS = (
@@ -152,10 +180,6 @@ CELLS = (
         "corosync main",
         Mode.PREFIX,
         DAEMON_TESTS,
-        note=(
-            "To test this, install corosync and libqb in a prefix, and pass `COROSYNC=PREFIX` to "
-            "`make compat`. libqb must keep its sockets in `/run`, and read its settings from `/etc/libqb`."
-        ),
     ),
     Cell(
         "arm64",
@@ -185,6 +209,15 @@ CELLS = (
         "bookworm",
         "i386",
         note="32-bit processes are unsupported. The tests check that the library raises a clear error.",
+    ),
+    Cell(
+        "systemd",
+        "Debian 13, systemd",
+        Mode.SYSTEMD,
+        ("tools/compat/systemd_checks.py",),
+        "trixie",
+        note="The tests set up, stop and kill the units of the Debian package, and reboot the machine.",
+        packages=SYSTEMD_PACKAGES,
     ),
 )
 

@@ -51,6 +51,10 @@ def _debian_packages(cell: Cell) -> dict[str, str]:
     if cell.kernel:
         packages[f"qemu-system-{cell.arch}"] = "qemu-system-misc"
         packages["cpio"] = "cpio"
+    if cell.mode is Mode.SYSTEMD:
+        packages["qemu-system-x86_64"] = "qemu-system-x86"
+        packages["mke2fs"] = "e2fsprogs"
+        packages["setpriv"] = "util-linux"
     if cell.user is not User.ROOT:
         packages["setpriv"] = "util-linux"
     return packages

@@ -147,7 +147,7 @@ def table(outcomes: Iterable[Outcome], previous: str = "") -> str:
 def _row(outcome: Outcome) -> str:
     cell = outcome.cell
     versions = outcome.versions
-    columns = [cell.title + (", emulated" if cell.emulator else ""), cell.user.value]
+    columns = [cell.title + (", emulated" if cell.emulated else ""), cell.user.value]
     if outcome.problem:
         columns += ["", "", "untested", ""]
     else:
