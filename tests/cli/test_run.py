@@ -159,6 +159,20 @@ def test_failed_cleanup_on_sigterm_exits_125(cluster: SimulatedClusterProxy, loc
         assert run.exit_code() == 125
 
 
+def test_second_sigterm_hides_no_failed_cleanup(cluster: SimulatedClusterProxy, tmp_path: Path) -> None:
+    gate = tmp_path / "gate"
+    cleanup = f"echo cleaning; until [ -e {gate} ]; do sleep 0.01; done; exit 4"
+    with Run(
+        cluster.address(1), "--cleanup", cleanup, "--", "sh", "-c", "echo works; exec sleep 1000"
+    ) as run:
+        run.expect_stdout("works")
+        run.send(signal.SIGTERM)
+        run.expect_stdout("cleaning")
+        run.send(signal.SIGTERM)
+        gate.touch()
+        assert run.exit_code() == 125
+
+
 def test_blocked_sigterm_is_not_inherited(cluster: SimulatedClusterProxy) -> None:
     """The parent both blocks and ignores SIGTERM."""
     shell = ["sh", "-c", "trap '' TERM; exec \"$@\"", "sh"]

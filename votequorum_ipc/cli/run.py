@@ -137,8 +137,11 @@ class _Runner:
         with trio.open_signal_receiver(*handled_signals) as signals:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._notifier.keep_watchdog)
-                nursery.start_soon(self._handle_signals, signals, nursery.cancel_scope)
-                await run_permitted(self._permit, self._command.run, self._command.set_deadline, self._report)
+                with trio.CancelScope() as main_scope:
+                    nursery.start_soon(self._handle_signals, signals, main_scope)
+                    command = self._command
+                    await run_permitted(self._permit, command.run, command.set_deadline, self._report)
+                nursery.cancel_scope.cancel()
 
     async def _handle_signals(self, signals: AsyncIterator[int], main_scope: trio.CancelScope) -> None:
         """Shut down on SIGTERM, and forward other signals to the command.
@@ -155,6 +158,10 @@ class _Runner:
                     self._exit_signal = signum
                 self._notifier.notify(STOPPING="1")
                 main_scope.cancel()
+                break
+        # trio would deliver an unread signal afterwards, and kill us before we report a failed stop.
+        async for _ in signals:
+            pass
 
     def _log(self, message: str) -> None:
         self._output.error(f"{self._name} {message}")

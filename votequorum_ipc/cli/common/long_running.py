@@ -48,8 +48,10 @@ async def until_interrupted(main: Callable[[], Awaitable[None]], *, hang_up: boo
 
     with trio.open_signal_receiver(*handled) as signals:
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(cancel_on_signal, signals, nursery.cancel_scope)
-            await main()
+            # Keep reading signals while `main` cleans up. trio would deliver an unread one afterwards.
+            with trio.CancelScope() as main_scope:
+                nursery.start_soon(cancel_on_signal, signals, main_scope)
+                await main()
             nursery.cancel_scope.cancel()
 
 
