@@ -97,6 +97,11 @@ async def increment(cluster, key):
         cluster.set_statistic(5, key, await statistics.get(key) + 1)
 
 
+async def clear_statistics(cluster):
+    async with Cmap.initialize(map="stats", address=cluster.address(5)) as statistics:
+        await statistics.set("stats.clear.totem", 1, ValueType.UINT32)
+
+
 async def start_recovery(cluster):
     """Make node 5 report what corosync does while its minority is forming a ring."""
     cluster.partition({1, 2, 3}, {4, 5})
@@ -156,6 +161,16 @@ async def test_idle_watcher_ignores_forming_ring(autojump_clock, five, is_aborte
         five.reform(5)
         five.settle()
         assert (await watcher.current()).quorate
+
+
+async def test_idle_watcher_ignores_forming_ring_after_stats_reset(autojump_clock, five):
+    five.reform(5)
+    five.settle()
+    async with watch_quorum(five.address(5)) as watcher:
+        assert (await watcher.current()).quorate
+        await clear_statistics(five)
+        await start_recovery(five)
+        await assert_pending(watcher)
 
 
 async def test_ring_that_forms_during_first_query_is_seen(autojump_clock, monkeypatch):
@@ -227,8 +242,7 @@ async def test_healthy_ring_is_never_probed(autojump_clock, five, monkeypatch):
         five.kill(1)
         five.settle()
         assert (await watcher.current()).quorate
-        async with Cmap.initialize(map="stats", address=five.address(5)) as statistics:
-            await statistics.set("stats.clear.totem", 1, ValueType.UINT32)
+        await clear_statistics(five)
         assert (await watcher.current()).quorate
 
 

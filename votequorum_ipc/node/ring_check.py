@@ -122,7 +122,8 @@ class RingCheck:
             ends = [values.get(key) for key in _RECOVERY_END_KEYS]
             self._needs_probe = recoveries > sum(count for count in ends if isinstance(count, int))
             self._has_left_ring = False
-        elif recoveries > self._recoveries:
+        elif recoveries not in (0, self._recoveries):
+            # A lower count also includes a new recovery, because clearing the statistics resets it to 0.
             await self._doubt_ring()
             self._has_left_ring = True
         self._ring_id = ring_id

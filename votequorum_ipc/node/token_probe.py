@@ -16,7 +16,7 @@ from typing import Final
 from .._runtime.silence import move_on_after_silence, wait_for_daemon
 from ..cpg import SERVICE, Cpg
 from ..ipc import connect, sibling
-from ..types.cpg import _PROBE_GROUP_PREFIX
+from ..types.cpg import _PROBE_GROUP_PREFIX, CpgConfchg
 from .services import ReconnectBackoff, Reconnecting, Services
 
 _JOIN_WAIT: Final = 0.03
@@ -24,7 +24,7 @@ _JOIN_WAIT: Final = 0.03
 
 
 class TokenProbe:
-    """One cpg join at a time. There is a connection only while a join is pending."""
+    """One cpg join at a time. Its connection stays open until `reset`."""
 
     def __init__(self, services: Services) -> None:
         self._services = services
@@ -33,7 +33,7 @@ class TokenProbe:
         self._cpg = Reconnecting(ReconnectBackoff(), self._connect, _disconnect, limits=())
 
     async def has_seen_token(self) -> bool:
-        """Start a join unless one is pending, and return whether it has completed.
+        """Start a join unless one is pending, and return whether it has completed. If so, call `reset`.
 
         Raises:
             CsError: If cpg is unavailable.
@@ -52,7 +52,7 @@ class TokenProbe:
         # `Cpg.initialize` would take 3 MiB of shared memory, for messages that we never send.
         address = sibling(self._services.address, SERVICE)
         connection = await connect(SERVICE, address=address, server_uids=self._services.server_uids)
-        # In a group of its own, the only event is our own join.
+        # In a group of its own, the only membership change is our own join.
         self._group = _PROBE_GROUP_PREFIX + os.urandom(8).hex()
         return Cpg(connection, callbacks={}, flags=0)
 
@@ -62,7 +62,10 @@ class TokenProbe:
             await cpg.join(self._group)
             with move_on_after_silence(_JOIN_WAIT):
                 await wait_for_daemon(lambda: not connection.has_news(), connection.wait_for_news)
-        return connection.queued_events() > 0
+        while (event := cpg.next_event_nowait()) is not None:
+            if isinstance(event, CpgConfchg):
+                return True
+        return False
 
 
 async def _disconnect(cpg: Cpg) -> None:
