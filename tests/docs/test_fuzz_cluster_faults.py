@@ -11,7 +11,7 @@ from tests.samples import run_pytest
 from votequorum_ipc.strategies import Happening
 
 PAGE = (ROOT / "docs" / "howto" / "fuzz-cluster-faults.md").read_text()
-NAIVE, FIX, REPLAY, ASYNCIO = re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)
+NAIVE, FIX, REPLAY, ASYNCIO = re.findall(r"```python.*?\n(.*?)```", PAGE, re.DOTALL)
 WITHOUT_WAIT = re.sub(r"hold_off = .*", "hold_off = 0", FIX)
 SHOWN_FAILURE, _ = re.findall(r"```console\n\$ .*?\n(.*?)```", PAGE, re.DOTALL)
 
