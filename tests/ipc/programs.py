@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import posix
 import subprocess
 import sys
 import traceback
@@ -20,14 +21,19 @@ def run(daemon: Daemon, program: str, *options: str) -> Result:
     return daemon.run([sys.executable, *options, "-c", program], env=environment)
 
 
-def in_child(check: Callable[[], None]) -> None:
-    """Run `check` in a forked child, and fail if it raises an exception."""
+def in_child(check: Callable[[], None], *, save_coverage: bool = True) -> None:
+    """Run `check` in a forked child, and fail if it raises an exception.
+
+    `make coverage` replaces `os._exit` with a function that saves all data, including the parent's. That can
+    take a second, so a test that forks many times must pass `save_coverage=False`.
+    """
+    exit_child = os._exit if save_coverage else posix._exit
     pid = os.fork()
     if pid == 0:
         try:
             check()
         except BaseException:
             traceback.print_exc()
-            os._exit(1)
-        os._exit(0)
+            exit_child(1)
+        exit_child(0)
     assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 0

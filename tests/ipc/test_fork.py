@@ -78,7 +78,7 @@ def sweep(monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[[Callable[[], No
         def fork() -> None:
             """Return once the child has exited, or the fork is waiting for this thread."""
             may_continue = clock.is_waiting = threading.Event()
-            children.append(pool.submit(in_child, check))
+            children.append(pool.submit(in_child, check, save_coverage=False))
             children[-1].add_done_callback(lambda _: may_continue.set())
             assert may_continue.wait(DEADLINE)
 

@@ -315,7 +315,7 @@ def test_forking_during_a_call_is_safe(any_shm_daemon):
     def fork():
         nonlocal forks
         forks += 1
-        pool.submit(in_child, use_watcher).result()
+        pool.submit(in_child, use_watcher, save_coverage=False).result()
 
     def use_watcher():
         with pytest.raises(BadHandle, match="fork"):
