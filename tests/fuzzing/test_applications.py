@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import random
 import threading
 import time
@@ -12,7 +13,7 @@ import trio
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from votequorum_ipc import CsError, Quorum, run_while_quorate
+from votequorum_ipc import CsError, Quorum, cluster_status, run_while_quorate
 from votequorum_ipc.fuzzing import check_application
 from votequorum_ipc.qdevice import run_qdevice
 from votequorum_ipc.strategies import Happening
@@ -82,6 +83,7 @@ def test_short_partition_costs_quorum():
 
 def test_instant_handover_is_no_violation():
     async def take_turns(node, address, holders):
+        await cluster_status(address)
         await trio.sleep(node)
         holders.add(node)
         await trio.sleep(1)
@@ -151,6 +153,66 @@ def test_idle_application_fails_eventually():
     assert "before the first event" in failure.value.__notes__[0]
 
 
+def test_initializing_state_is_no_activity():
+    async def follow(node, address, roles):
+        roles[node] = "follower"
+
+    with pytest.raises(RuntimeError, match="did not connect"):
+        check(application=follow, state_factory=dict)
+
+
+def test_pytest_fail_in_invariant_has_events():
+    def no_crash(writers, cluster):
+        if not cluster.has_quorum(1):
+            pytest.fail("node 1 is down")
+
+    with pytest.raises(pytest.fail.Exception) as failure:
+        check(event("kill", 1), always=no_crash, settle_time=1)
+    assert "Happening('kill', (1,))" in failure.value.__notes__[0]
+
+
+def test_state_is_created_in_virtual_time():
+    def is_young(state, cluster):
+        assert 0 <= time.monotonic() - state["created_at"] < 3
+
+    async def write(node, address, state):
+        await write_while_quorate(node, address, state["writers"])
+
+    def new_state():
+        return {"created_at": time.monotonic(), "writers": set()}
+
+    check(application=write, state_factory=new_state, always=is_young, settle_time=1)
+
+
+def test_kept_clock_is_real_after_run():
+    clocks = []
+    check(always=lambda writers, cluster: clocks.append(time.monotonic), settle_time=1)
+    assert time.monotonic() <= clocks[0]() <= time.monotonic()
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    "config",
+    [configuration(6), configuration(2, {"device": DeviceConfig(votes=1)})],
+    ids=["six-nodes", "device"],
+)
+def test_default_settle_time_fits_lock(config):
+    async def serve(node, address, holders):
+        async def work():
+            holders.add(node)
+            await trio.sleep_forever()
+
+        async with trio.open_nursery() as nursery:
+            if config.device is not None:
+                await nursery.start(functools.partial(run_qdevice, "yes", lambda view: True, address=address))
+            await run_while_quorate(work, lock="lock", address=address)
+
+    def has_holder(holders, cluster):
+        assert len(holders) == 1
+
+    check(application=serve, config=config, eventually=has_holder)
+
+
 def test_application_error_is_unwrapped():
     async def crash(node, address, state):
         async with trio.open_nursery():
@@ -164,6 +226,7 @@ def test_application_error_is_unwrapped():
 
 def test_cleanup_error_hides_no_violation():
     async def fail_in_cleanup(node, address, state):
+        await cluster_status(address)
         state.add(node)
         try:
             await trio.sleep_forever()
@@ -201,6 +264,7 @@ def test_replay_matches_hypothesis():
         log = []
 
         async def race(node, address, state):
+            await cluster_status(address)
             state.add(node)
             for _ in range(10):
                 await trio.sleep(0.5)
@@ -224,6 +288,7 @@ def test_time_module_is_virtual_in_one_thread():
     elapsed = []
 
     async def measure(node, address, state):
+        await cluster_status(address)
         state.add(node)
         before = time.monotonic(), time.time()
         await trio.sleep(5)
@@ -295,7 +360,7 @@ def test_device_decides_partition():
         ({"application": lambda *_: None}, TypeError, "application must be an async function"),
         ({"config": 3}, TypeError, r"configuration\(3\)"),
         ({"state_factory": set()}, TypeError, "state_factory must be a callable"),
-        ({"state_factory": object}, TypeError, "make the state a dataclass"),
+        ({"state_factory": object}, TypeError, "compares by value"),
         ({"always": idle}, TypeError, "always must be a plain function"),
         ({"always": lambda *_: False}, TypeError, "always must use assert"),
         ({"eventually": lambda *_: True}, TypeError, "eventually must use assert"),

@@ -22,6 +22,8 @@ from trio.testing import MockClock, wait_all_tasks_blocked
 from .._util.exception_groups import collapse_exception_group
 from ..cluster import Cluster, ClusterConfig
 from ..cluster.effects import Timer
+from ..cluster.options import file_keys
+from ..cluster.totem import totem_settings
 from ..strategies import Happening
 from ..testing import SimulatedCluster, simulated_cluster
 from .virtual_time import BusyLoopDetector, call_seeded, time_module_following
@@ -30,6 +32,11 @@ StateT = TypeVar("StateT")
 
 _MAX_STEP: Final = 0.5
 """The maximum time between two checks, in seconds. An invariant can depend on the time alone."""
+
+_CONTROL_FLOW: Final = (trio.Cancelled, KeyboardInterrupt, GeneratorExit, BaseExceptionGroup)
+
+_REACTION_TIME: Final = 17
+"""The part of the default `settle_time` that doesn't depend on corosync's timeouts, in seconds."""
 
 
 def check_application(
@@ -40,7 +47,7 @@ def check_application(
     state_factory: Callable[[], StateT],
     always: Callable[[StateT, SimulatedCluster], None],
     eventually: Callable[[StateT, SimulatedCluster], None] | None = None,
-    settle_time: float = 25.0,
+    settle_time: float | None = None,
 ) -> None:
     """Run a trio application on every node of a simulated cluster, inject faults, and check invariants.
 
@@ -48,12 +55,13 @@ def check_application(
     trio, `time.time` and `time.monotonic` all follow that time. The same arguments give the same run, with or
     without hypothesis. A run has three phases:
 
-    1. The application starts on a healthy cluster, and must do something within `settle_time`. If
-       `eventually` fails without the application, this phase ends as soon as it holds. Otherwise, the phase
-       takes all of `settle_time`, and the state must change.
+    1. The application starts on a healthy cluster, and has `settle_time` to connect to a daemon and to make
+       `eventually` hold. If there is no `eventually`, or it already holds for the initial state, the
+       application must change the state instead, and the phase takes all of `settle_time`.
     2. The events of the schedule happen. Only "advance" takes time.
-    3. The cluster settles, and `settle_time` passes. If `set_busy` or `deny_access` is still in effect,
-       `eventually` can't be expected to hold, so both are then lifted and this phase is repeated.
+    3. The cluster settles, and `settle_time` passes. `eventually` can't be expected to hold while `set_busy`
+       or `deny_access` is in effect. If you have passed it, both are therefore lifted, and this phase is
+       repeated.
 
     The run stops at the first exception from an invariant or the application. That exception is raised, with
     a note that gives the time and the events so far.
@@ -72,6 +80,8 @@ def check_application(
             `settle_time`, with no daemon busy or denying access. Nodes may still be down, paused or
             partitioned.
         settle_time: How many seconds the application may take to start, or to react to a settled cluster.
+            The default is enough for the lock of `run_while_quorate`: the token and consensus timeouts and
+            both timeouts of a quorum device, plus 17 seconds. That is 25 seconds for three nodes.
 
     Raises:
         AssertionError: If an invariant fails.
@@ -83,6 +93,10 @@ def check_application(
     __tracebackhide__ = True
     if not isinstance(schedule, Iterable):
         raise TypeError(f"schedule must be a sequence of events, got {type(schedule).__name__}")
+    if not isinstance(config, ClusterConfig):
+        raise TypeError(f"config must be a ClusterConfig, such as configuration(3), got {config!r}")
+    if settle_time is None:
+        settle_time = _default_settle_time(config)
     check = _Check(application, config, tuple(schedule), state_factory, always, eventually, settle_time)
     run = _Run(check)
     call_seeded(run.run)
@@ -105,8 +119,6 @@ class _Check(Generic[StateT]):
     def __post_init__(self) -> None:
         if not callable(self.application):
             raise TypeError(f"application must be an async function, got {self.application!r}")
-        if not isinstance(self.config, ClusterConfig):
-            raise TypeError(f"config must be a ClusterConfig, such as configuration(3), got {self.config!r}")
         for event in self.schedule:
             _check_event(event)
         if not callable(self.state_factory):
@@ -116,6 +128,14 @@ class _Check(Generic[StateT]):
             _check_invariant("eventually", self.eventually)
         if not _is_duration(self.settle_time) or self.settle_time == 0:
             raise ValueError(f"settle_time must be a positive number of seconds, got {self.settle_time!r}")
+
+
+def _default_settle_time(config: ClusterConfig) -> int:
+    totem = totem_settings(file_keys(config), len(config.nodes))
+    milliseconds = totem["token"] + totem["consensus"]
+    if config.device is not None:
+        milliseconds += config.device.timeout + config.device.sync_timeout
+    return round(milliseconds / 1000) + _REACTION_TIME
 
 
 def _is_duration(value: object) -> bool:
@@ -154,13 +174,13 @@ class _Run(Generic[StateT]):
         self.failure: BaseException | None = None
         """The first exception, with its note."""
         self._check = check
-        self._state = check.state_factory()
         self._clock = MockClock()
         self._scope = trio.CancelScope()
         self._history: list[tuple[float, Happening]] = []
         self._settled_at = 0.0
         self._was_changing = False
         self._cluster: SimulatedCluster
+        self._state: StateT
 
     def run(self) -> None:
         with time_module_following(self._clock):
@@ -200,6 +220,7 @@ class _Run(Generic[StateT]):
     # The three phases
 
     async def _start_up(self, nursery: trio.Nursery) -> None:
+        self._state = self._check.state_factory()  # It may read a clock.
         eventually_needs_application = not self._eventually_holds()
         for node in self._check.config.nodeids:
             nursery.start_soon(self._run_application, node)
@@ -207,6 +228,19 @@ class _Run(Generic[StateT]):
             await self._wait_for_eventually()
         else:
             await self._wait_for_state_change()
+        await self._wait_for_connection()
+
+    async def _wait_for_connection(self) -> None:
+        """An application that only initializes its state has changed it too."""
+        settle_time = self._check.settle_time
+        while not any(node.statistics.has_had_client for node in self._cluster._local.values()):
+            if self._now() >= settle_time:
+                raise RuntimeError(
+                    f"the application did not connect to a daemon in {settle_time:g} s, so nothing was "
+                    "tested; pass its `address` argument to the clients"
+                )
+            self._step(settle_time)
+            await self._observe()
 
     async def _wait_for_eventually(self) -> None:
         await self._observe()
@@ -221,7 +255,8 @@ class _Run(Generic[StateT]):
         if self._check.state_factory() != self._check.state_factory():
             raise TypeError(
                 "cannot tell whether the application does anything, because two new states are not equal; "
-                "make the state a dataclass, or pass an `eventually` that fails without the application"
+                "use a state that compares by value, such as a dataclass of plain fields, or pass an "
+                "`eventually` that fails for the initial state"
             )
         while not await self._changes_state():
             await self._observe()
@@ -307,7 +342,9 @@ class _Run(Generic[StateT]):
     def _eventually_holds(self) -> bool:
         try:
             self._call("eventually", self._check.eventually)
-        except Exception:  # The state may lack entries until the application has started.
+        except _CONTROL_FLOW:
+            raise
+        except BaseException:  # The state may lack entries until the application has started.
             return False
         return True
 
@@ -330,10 +367,13 @@ class _Run(Generic[StateT]):
         __tracebackhide__ = True
         try:
             yield
-        except Exception as error:
+        except BaseException as error:
+            # `pytest.fail` raises an exception that is not an `Exception`.
+            if not isinstance(error, Exception) and isinstance(error, _CONTROL_FLOW):
+                raise
             self._fail(error, subject)
 
-    def _fail(self, error: Exception, subject: str) -> None:
+    def _fail(self, error: BaseException, subject: str) -> None:
         """Stop the run, and record `error` unless it is a consequence of stopping."""
         self._scope.cancel()
         if self.failure is not None:

@@ -17,6 +17,9 @@ _UPTIME: Final = 1e9
 """Where the monotonic clocks start. This is so far ahead of the kernel's clocks that a kernel timer for a
 virtual deadline never fires. The watchdog of `run_while_quorate` would otherwise kill the test."""
 
+_WALL_TIME: Final = 1.8e9
+"""Where the system clock starts, in seconds since the Epoch. It is fixed so that runs are reproducible."""
+
 _MAX_ITERATIONS: Final = 50_000
 """If trio's loop runs this often while no time passes, the program is in a busy loop."""
 
@@ -27,14 +30,13 @@ def time_module_following(clock: trio.abc.Clock) -> Iterator[None]:
 
     The deadlines of `run_while_quorate` and its lock use these clocks, and so do many applications.
     """
-    thread = threading.get_ident()
-    start_of_run = int(time.time())
+    thread: int | None = threading.get_ident()
     real_clock_gettime = time.clock_gettime
 
     def clock_gettime(clock_id: int) -> float:
         if threading.get_ident() == thread:
             if clock_id == time.CLOCK_REALTIME:
-                return start_of_run + clock.current_time()
+                return _WALL_TIME + clock.current_time()
             if clock_id in (time.CLOCK_MONOTONIC, time.CLOCK_BOOTTIME):
                 return _UPTIME + clock.current_time()
         return real_clock_gettime(clock_id)
@@ -47,7 +49,10 @@ def time_module_following(clock: trio.abc.Clock) -> Iterator[None]:
         time=lambda: clock_gettime(time.CLOCK_REALTIME),
         time_ns=lambda: round(clock_gettime(time.CLOCK_REALTIME) * 1e9),
     ):
-        yield
+        try:
+            yield
+        finally:
+            thread = None  # A module that was imported in the meantime may keep our functions.
 
 
 class BusyLoopDetector(trio.abc.Instrument):

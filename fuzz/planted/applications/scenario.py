@@ -116,5 +116,11 @@ class Application:
             await self.main(instances[node])
 
         check_application(
-            start, self.config, schedule, state_factory=dict, always=self.always, eventually=self.eventually
+            start,
+            self.config,
+            schedule,
+            state_factory=dict,
+            always=self.always,
+            eventually=self.eventually,
+            settle_time=25,
         )

@@ -53,11 +53,13 @@ class NodeStatistics:
     Attributes:
         on_client: Called when a client connects or disconnects.
         has_token: Whether the token circulates in the node's ring.
+        has_had_client: Whether any client has connected.
     """
 
     def __init__(self, now: Callable[[], float], links: Links, token_age: Callable[[], int]) -> None:
         self.on_client: Callable[[], None] = lambda: None
         self.has_token = True
+        self.has_had_client = False
         self._now = now
         self._links = links
         self._token_age = token_age
@@ -85,6 +87,7 @@ class NodeStatistics:
         # In corosync, the last part of the name is a pointer to the connection object. We make one up.
         group = f"stats.ipcs.service{service}.{client.credentials.pid}.{next(self._fake_pointers):#x}"
         self._clients[group] = client
+        self.has_had_client = True
         self.on_client()
 
     def remove_client(self, client: ServerConnection) -> None:
