@@ -76,7 +76,8 @@ def totem(file=BASE, **options):
 
 
 def votes(*counts):
-    return replace(BASE, node_options={at: {"quorum_votes": count} for at, count in enumerate(counts, 1)})
+    options = {at: {"quorum_votes": count} for at, count in enumerate(counts, 1)}
+    return replace(BASE, ids={at: at for at in options}, node_options=options)
 
 
 ENCRYPTED = totem(**ENCRYPTED_TOTEM)
@@ -99,6 +100,10 @@ CHANGES = {
     "two_node": (PAIR, replace(PAIR, quorum={"two_node": 1})),
     "votes of one node": (BASE, votes(1, 1, 3)),
     "votes of all nodes": (BASE, votes(10, 10, 10)),
+    "doubled votes": (BASE, votes(2, 2, 2)),
+    "moved votes": (votes(2, 2, 1), votes(1, 2, 2)),
+    "moved votes and nodes": (votes(3, 2, 2), votes(1, 2, 3, 1)),
+    "votes moved to a new node": (votes(2, 1, 1), votes(1, 1, 1, 1)),
     "name": (BASE, replace(BASE, node_options={2: {"name": "two"}})),
     "nodes": (GROWING, replace(GROWING, ids={1: 1, 2: 2, 3: 3, 4: 4})),
     "links": (File(), BASE),
@@ -171,8 +176,10 @@ def follow_plan(operator, old, new, expected):
     losses = quorum_losses(operator)
     for step in plan.steps:
         reader.follow(step.text)
+    if any("when each node next restarts" in warning for warning in plan.warnings):
+        operator.rolling_restart(*new.ids)
     eventually(lambda: not differences(operator, expected), otherwise=lambda: differences(operator, expected))
-    if not any("can lose quorum for a moment" in warning for warning in plan.warnings):
+    if plan.keeps_quorum:
         assert quorum_losses(operator) == losses
 
     # A restarted node only rejoins if the others really use the new encryption settings.

@@ -59,8 +59,9 @@ PLANS = {
     "node names": (conf(3), THREE, [RELOAD]),
     "encryption": (THREE, with_totem(THREE, "secauth: on"), [RELOAD]),
     "link priority": (THREE, with_totem(THREE, *interface(0, "knet_link_priority: 5")), [RELOAD]),
-    "heartbeat": (THREE, HEARTBEAT, [RELOAD, ROLLING]),
-    "timer of the heartbeat": (HEARTBEAT, with_totem(HEARTBEAT, "token: 4000"), [RELOAD, ROLLING]),
+    "heartbeat": (THREE, HEARTBEAT, [RELOAD]),
+    "timer of the heartbeat": (HEARTBEAT, with_totem(HEARTBEAT, "token: 4000"), [RELOAD]),
+    "timer beyond the heartbeat": (HEARTBEAT, with_totem(HEARTBEAT, "token: 20000"), [RELOAD, ROLLING]),
     "other timer with a heartbeat": (HEARTBEAT, with_totem(HEARTBEAT, "join: 100"), [RELOAD]),
     "link mode": (THREE, with_totem(THREE, "link_mode: active"), [RELOAD, ROLLING]),
     "scheduler": (THREE, THREE + "system {\nsched_rr: no\n}\n", [RELOAD, ROLLING]),
@@ -222,17 +223,65 @@ def with_votes(*votes):
 
 
 @pytest.mark.parametrize(
-    ("votes", "warns"), [((10, 10, 10), True), ((1, 1, 4), True), ((1, 1, 3), False), ((1, 1, 1, 3), False)]
+    ("old", "new", "twice"),
+    [
+        ((2, 2, 1), (1, 2, 2), True),
+        ((3, 2, 2), (1, 2, 3, 1), True),
+        ((1, 1, 1), (1, 1, 3), False),
+        ((2, 2, 2), (1, 1, 1), False),
+        ((2, 1, 1), (1, 1, 1, 1), False),
+    ],
 )
-def test_large_change_of_votes_warns(votes, warns):
-    for files in ((conf(3), with_votes(*votes)), (with_votes(*votes), conf(3))):
-        assert any("can lose quorum for a moment" in warning for warning in plan(*files).warnings) == warns
+def test_moved_votes_need_two_reloads(old, new, twice):
+    steps = plan(with_votes(*old), with_votes(*new)).steps
+    assert any("second reload" in step.text and "expected votes" in step.text for step in steps) == twice
 
 
-@pytest.mark.parametrize(("token", "warns"), [(4000, False), (20000, True)])
-def test_long_token_with_heartbeat_warns(token, warns):
-    warnings = plan(HEARTBEAT, with_totem(HEARTBEAT, f"token: {token}")).warnings
-    assert any("keep losing the token" in warning for warning in warnings) == warns
+@pytest.mark.parametrize(
+    ("old", "new", "warns"),
+    [
+        ((1, 1, 1), (10, 10, 10), True),
+        ((1, 1, 1, 1, 1), (10, 10, 10, 10, 10), True),
+        ((1, 1, 1), (1, 1, 4), True),
+        ((1, 1, 1), (1, 1, 3), False),
+        ((1, 1, 1), (2, 2, 2), False),
+        ((1, 1, 1), (1, 1, 1, 3), False),
+        ((3, 1, 1), (1, 1, 3), False),
+    ],
+)
+def test_large_change_of_votes_warns(old, new, warns):
+    for first, second in ((old, new), (new, old)):
+        warnings = plan(with_votes(*first), with_votes(*second)).warnings
+        assert any("can lose quorum for a moment" in warning for warning in warnings) == warns
+
+
+@pytest.mark.parametrize(("option", "warns"), [(TRACKING, True), ("wait_for_all: 1", False)])
+def test_moved_votes_with_tracking_warn(option, warns):
+    old, new = (conf(3, option).replace(f"nodeid: {at}", f"quorum_votes: 2\nnodeid: {at}") for at in (1, 3))
+    assert any("expecting too many votes" in warning for warning in plan(old, new).warnings) == warns
+
+
+def test_votes_cannot_dip_with_two_node():
+    old = conf(2, "two_node: 1")
+    assert plan(old, old.replace("nodeid:", "quorum_votes: 10\nnodeid:")).keeps_quorum
+
+
+@pytest.mark.parametrize(
+    ("old", "new"), [(conf(3), with_votes(10, 10, 10)), (HEARTBEAT, with_totem(HEARTBEAT, "token: 20000"))]
+)
+def test_risky_reload_is_a_problem(old, new, tmp_path):
+    result = run_from(tmp_path, old, new)
+    assert result.stdout.startswith("the cluster can lose quorum during the change\nwarning: the cluster can")
+    assert result.exit_code == 2
+    assert json.loads(run_from(tmp_path, old, new, "--json").stdout)["keeps_quorum"] is False
+
+
+def test_outdated_heartbeat_only_warns(tmp_path):
+    """A restart would cost these two nodes their quorum."""
+    old = with_totem(conf(2), "heartbeat_failures_allowed: 3")
+    result = run_from(tmp_path, old, with_totem(old, "token: 4000"))
+    assert "warning: the change to the heartbeat timeout only takes effect" in result.stdout
+    assert result.exit_code == 0
 
 
 def test_preconditions_precede_the_steps(tmp_path):

@@ -43,14 +43,10 @@ from .settings import (
     method_for,
     token_timeout,
 )
+from .vote_changes import votes_can_dip, votes_can_overshoot
 
 NO_QUORUM: Final = -1
 
-_RELOAD: Final = "then run 'corosync-cfgtool -R' on a running node"
-_RELOAD_TWICE: Final = (
-    "then run 'corosync-cfgtool -R' twice on a running node: "
-    "a reload derives knet's ping timers from the previous token timeout"
-)
 _WAIT_FOR_ALL: Final = "quorum.wait_for_all"
 
 
@@ -86,15 +82,18 @@ class Plan:
             in `not_checked`.
         not_checked: The changed keys that we don't know how to apply to a running cluster.
         warnings: What the operator must know in addition to the steps.
+        risks_quorum: Whether a reload can interrupt quorum, even if the cluster is quorate after each step.
+            One of the warnings says why.
     """
 
     steps: tuple[Step, ...]
     not_checked: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
+    risks_quorum: bool = False
 
     @property
     def keeps_quorum(self) -> bool:
-        return all(step.is_quorate for step in self.steps)
+        return not self.risks_quorum and all(step.is_quorate for step in self.steps)
 
 
 def restart_warnings(old: CorosyncConf, new: CorosyncConf) -> list[str]:
@@ -157,11 +156,13 @@ class _Planner:
         self._derives_ping_timers = derives_ping_timers(new)
         self._token: int | None = token_timeout(effective_settings(old), _nodes_on_link_0(self._old))
         """The token timeout that the running nodes use, or None if we don't know it."""
-        self._old_heartbeat = heartbeat_timeout(old)
-        self._new_heartbeat = heartbeat_timeout(new)
+        self._heartbeat_changes = heartbeat_timeout(old) != heartbeat_timeout(new)
+        self._heartbeat_expires = _hold(old) < heartbeat_timeout(old) <= _hold(new)
+        """Whether an idle ring will hold the token for longer than the running nodes wait for it."""
         self._loaded = self._old
         """The configuration as of the last reload."""
         self._votes_can_dip = False
+        self._votes_can_overshoot = False
 
     def plan(self) -> Plan:
         if reason := self._reason_for_full_stop():
@@ -181,7 +182,8 @@ class _Planner:
         self._finish(starts_device=device_changes and self._new.device is not None)
         if self._expects_too_many_votes() and not self._steps[-1].is_quorate:
             return self._full_stop(f"running nodes would keep expecting {self._tracked} votes")
-        return Plan(tuple(self._steps), tuple(self._keys(None)), tuple(self._warnings()))
+        risks_quorum = self._votes_can_dip or self._heartbeat_expires
+        return Plan(tuple(self._steps), tuple(self._keys(None)), tuple(self._warnings()), risks_quorum)
 
     def _keys(self, method: Method | None) -> list[str]:
         return [key for key in self._changed_keys if method_for(key) is method]
@@ -223,12 +225,20 @@ class _Planner:
                 "the cluster can lose quorum for a moment during the reload, because the nodes announce "
                 "their new votes one at a time; to avoid that, change the votes in smaller steps"
             )
-        if 0 < self._old_heartbeat <= int(self._new_settings["totem.hold"]):
+        if self._votes_can_overshoot and _tracks(self._old):
             yield (
-                "the nodes will keep losing the token until all have restarted, because their heartbeat "
-                "timeout is too short for the new timers; to avoid that, first remove "
-                "heartbeat_failures_allowed, with a plan of its own"
+                "corosync can keep expecting too many votes even after a second reload, because of "
+                "expected_votes_tracking or allow_downscale; to avoid that, lower the votes of nodes in one "
+                "reload, and raise the others in the next"
             )
+        if self._heartbeat_expires:
+            yield (
+                "the cluster can lose quorum after the reload, because the running nodes' heartbeat timeout "
+                "is too short for the new timers, so they keep losing the token; to avoid that, first remove "
+                "heartbeat_failures_allowed and restart each node"
+            )
+        elif self._heartbeat_changes and not self._restart_keys():
+            yield "the change to the heartbeat timeout only takes effect when each node next restarts"
         if self._expects_too_many_votes():
             yield (
                 f"corosync will keep expecting {self._tracked} votes instead of {_total_votes(self._new)}, "
@@ -344,16 +354,23 @@ class _Planner:
         file = "the new file"
         if exceptions:
             file += f" (but {' and '.join(exceptions)})"
-        reload = _RELOAD
+        second_reload = []
         token = token_timeout(self._new_settings, _nodes_on_link_0(self._current))
         if token != self._token and self._derives_ping_timers:
             # If a link's timeout stayed above the token timeout, knet would fail over too late.
-            reload = _RELOAD_TWICE
+            second_reload.append("updates knet's ping timers")
         self._token = token
-        if _votes_can_dip(self._loaded, self._current, device_runs=device_runs):
+        if votes_can_overshoot(self._loaded, self._current):
+            second_reload.append("corrects the expected votes")
+            self._votes_can_overshoot = True
+        if votes_can_dip(self._loaded, self._current, device_runs=device_runs):
             self._votes_can_dip = True
         self._loaded = self._current
-        self._add_step(f"install {file} on {targets}, {reload}", absent=absent, device_runs=device_runs)
+        where = "on a running node"
+        if second_reload:
+            where = f"twice {where} (only the second reload {' and '.join(second_reload)})"
+        text = f"install {file} on {targets}, then run 'corosync-cfgtool -R' {where}"
+        self._add_step(text, absent=absent, device_runs=device_runs)
 
     def _differences_from_new_file(self) -> list[str]:
         differences = []
@@ -399,7 +416,7 @@ class _Planner:
         # need a restart if the reload leaves it with the wrong value.
         if _waits_for_all(self._reloaded) != _waits_for_all(self._new):
             keys.append(_WAIT_FOR_ALL)
-        if self._old_heartbeat != self._new_heartbeat:
+        if self._heartbeat_changes and self._heartbeat_expires:
             keys.append("the heartbeat timeout")
         return keys
 
@@ -418,6 +435,10 @@ def _with_startup_options(config: ClusterConfig, source: ClusterConfig) -> Clust
     """Return `config`, but take the options that corosync only reads at startup from `source`."""
     startup = {option.name: getattr(source, option.name) for option in QUORUM_OPTIONS if option.at_start}
     return replace(config, **startup)
+
+
+def _hold(conf: CorosyncConf) -> int:
+    return int(effective_settings(conf)["totem.hold"])
 
 
 def _nodes_on_link_0(config: ClusterConfig) -> int:
@@ -445,22 +466,6 @@ def _total_votes(config: ClusterConfig, absent: Collection[int] = ()) -> int:
     """Return the votes of the running nodes and the device."""
     node_votes = sum(node.votes for node in config.nodes if node.nodeid not in absent)
     return node_votes + (effective_rules(config).device_votes or 0)
-
-
-def _votes_can_dip(before: ClusterConfig, after: ClusterConfig, *, device_runs: bool) -> bool:
-    """Return whether a reload that changes the votes of running nodes can interrupt quorum.
-
-    In the worst case, a node counts the lower votes of each peer, but the higher expected votes.
-    """
-    running = set(before.nodeids).intersection(after.nodeids)
-    votes = [(before.node(nodeid).votes, after.node(nodeid).votes) for nodeid in running]
-    if all(old == new for old, new in votes):
-        return False
-    lowest = sum(map(min, votes))
-    if device_runs:
-        lowest += min(effective_rules(config).device_votes or 0 for config in (before, after))
-    expected = max(config.expected_votes or _total_votes(config) for config in (before, after))
-    return 2 * lowest <= expected
 
 
 def _waits_for_all(config: ClusterConfig) -> bool:

@@ -69,6 +69,8 @@ def _exit_status(plan: Plan, old: Report, new: Report, accepted: Collection[str]
     for number, step in enumerate(plan.steps, 1):
         if not step.is_quorate:
             return EXIT_PROBLEM, f"the cluster loses quorum in step {number}"
+    if plan.risks_quorum:
+        return EXIT_PROBLEM, "a reload can interrupt quorum; see the warning"
 
     ignored = {*accepted, *(verdict.name for verdict in old.bad)}
     new_status = new.exit_code_accepting(ignored)
@@ -82,8 +84,10 @@ def _exit_status(plan: Plan, old: Report, new: Report, accepted: Collection[str]
 
 
 def _headline(plan: Plan) -> str:
-    if not plan.keeps_quorum:
+    if not all(step.is_quorate for step in plan.steps):
         return "the cluster loses quorum during the change"
+    if plan.risks_quorum:
+        return "the cluster can lose quorum during the change"
     if plan.not_checked:
         return "the plan is incomplete: this tool doesn't know how to apply some changes to a running cluster"
     if not plan.steps:
