@@ -57,12 +57,13 @@ async def test_invalid_config_leaves_node_down():
         ({"keep_time": True}, r"nursery.start_soon\(cluster.keep_time\)"),
         ({"two_nodes": True}, "unknown option 'two_nodes'; .* two_node,"),
         ({"latency": 0.1}, "latency must be a Latency"),
-        ({"access": True}, "access must be an AccessRule"),
+        ({"access": True}, "access must be an AccessRule, such as votequorum_ipc.daemon.AccessRule"),
         ({"transport": "tcp"}, "transport must be 'shm' or 'socket'"),
         ({"config": "corosync.conf"}, "config must be a ClusterConfig"),
         ({"nodes": ClusterConfig.of(3)}, "as `config=`"),
         ({"nodes": 3.0}, "nodes must be a number or node ids"),
         ({"token": "1000"}, "token must be an int"),
+        ({"expected_votes": 3.5}, "expected_votes must be an int"),
     ],
 )
 async def test_invalid_argument_is_named(arguments, message):
@@ -71,7 +72,7 @@ async def test_invalid_argument_is_named(arguments, message):
             pass
 
 
-@pytest.mark.parametrize("enabled", [False, True])
+@pytest.mark.parametrize("enabled", [False, True, 0, 1])
 async def test_tie_breaker_as_flag(enabled):
     async with simulated_cluster(4, auto_tie_breaker=enabled) as cluster:
         cluster.partition({1, 2})

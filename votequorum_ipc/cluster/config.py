@@ -177,7 +177,7 @@ class ClusterConfig:
         for name in options:
             if name not in known:
                 raise TypeError(f"unknown option {name!r}; the cluster's options are {', '.join(known)}")
-        if isinstance(options.get("auto_tie_breaker"), bool):
+        if options.get("auto_tie_breaker") in (0, 1):
             # Like the other flags, this one is 0 or 1 in corosync.conf, where 1 selects the lowest node.
             options["auto_tie_breaker"] = TieBreaker(options["auto_tie_breaker"])
         return cls(nodes=tuple(NodeConfig(nodeid) for nodeid in nodes), **options)

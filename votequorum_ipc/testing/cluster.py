@@ -26,7 +26,7 @@ from ..ipc.connecting import connecting
 from ..quorum import Quorum
 from ..types import TieBreaker, TransportName
 from ..votequorum import Votequorum
-from .arguments import check_arguments
+from .arguments import check_arguments, check_expected_votes
 
 _cluster_ids = itertools.count(1)
 
@@ -169,6 +169,7 @@ async def simulated_cluster(
         config = configuration(nodes, options)
     elif options:
         raise TypeError(f"config cannot be combined with {', '.join(options)}")
+    check_expected_votes(config)
     async with open_server(transport=transport, access=access) as server:
         cluster = SimulatedCluster(server, config, latency, detection_delay=detection_delay)
         try:
