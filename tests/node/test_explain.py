@@ -6,10 +6,11 @@ import re
 from dataclasses import replace
 
 import pytest
+import trio
 
-from votequorum_ipc import Cmap, Votequorum, cluster_status
+from tests.cli.command import run_cli
+from votequorum_ipc import Votequorum, cluster_status
 from votequorum_ipc.cluster import TieBreaker
-from votequorum_ipc.ipc import sibling
 from votequorum_ipc.node.explain import configuration_warnings, connectivity_remarks, why_not_quorate
 from votequorum_ipc.testing import DeviceConfig, SimulatedCluster, simulated_cluster
 from votequorum_ipc.types import (
@@ -19,7 +20,6 @@ from votequorum_ipc.types import (
     Link,
     LinkStatus,
     QuorumType,
-    ValueType,
 )
 
 
@@ -61,10 +61,9 @@ async def test_explanation_blames_wait_for_all() -> None:
         reason = await why(cluster)
         assert reason.startswith("wait_for_all")
         assert numbers_and_names(reason) >= {"2", "3", "node3"}
-        remedy = re.search(r"cmap set (\S+) u8 1", reason)
-        assert remedy
-        async with await Cmap.initialize(address=sibling(cluster.address(1), "cmap")) as cmap:
-            await cmap.set(remedy[1], 1, ValueType.UINT8)
+        remedy = reason.rpartition("votequorum-ipc ")[2].split()
+        result = await trio.to_thread.run_sync(run_cli, *remedy, "--address", cluster.address(1))
+        assert not result.stderr
         assert await why(cluster) == ""
         cluster.kill(2)
         assert "cancel" not in await why(cluster)  # one vote of three would not suffice

@@ -79,7 +79,8 @@ def _explain_no_listener(service: str, address: Address, where: str) -> str:
         if service == "votequorum":
             hint = (
                 "Unless corosync is starting up or shutting down, set 'provider: corosync_votequorum' in the "
-                "quorum section of corosync.conf and restart corosync"
+                "quorum section of corosync.conf and restart corosync on each node; a restarted node has no "
+                "quorum until a majority of the nodes have restarted"
             )
         return (
             f"corosync is running, but its {service} service is not: nothing is listening on {where} "

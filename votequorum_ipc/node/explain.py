@@ -54,7 +54,7 @@ def _reasons(status: ClusterStatus, info: NodeInfo) -> Iterator[str]:
         # This comes last, so that the command is easy to copy.
         yield (
             "if the missing nodes are down and will stay down, cancel the wait: "
-            "votequorum-ipc cmap set quorum.cancel_wait_for_all u8 1"
+            "votequorum-ipc cmap set quorum.cancel_wait_for_all u8 1 --yes"
         )
 
 

@@ -52,7 +52,8 @@ failover takes about as long."""
 
 _NO_PROVIDER: Final = (
     "corosync is running without a quorum provider, so it always reports quorum; set "
-    "'provider: corosync_votequorum' in the quorum section of corosync.conf, then restart corosync"
+    "'provider: corosync_votequorum' in the quorum section of corosync.conf, then restart corosync on each "
+    "node; a restarted node has no quorum until a majority of the nodes have restarted"
 )
 
 

@@ -47,8 +47,8 @@ from .withdrawal import withdraw
 
 _NAME_LOST: Final = (
     "corosync has lost the name of this node's quorum device, which can happen if a device registers again "
-    "just after it has unregistered; restart the device, and if that fails, run "
-    "'votequorum-ipc qdevice unregister' first"
+    "just after it has unregistered; restart the device, and if that fails, make sure that this node has "
+    "quorum without the device's vote, and run 'votequorum-ipc qdevice unregister' before the next restart"
 )
 
 _log = logging.getLogger(__name__)
