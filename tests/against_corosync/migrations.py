@@ -99,7 +99,10 @@ class Operator:
     def install(self, file):
         for daemon in self.daemons.values():
             daemon.config = file
-            (daemon.directory / "corosync.conf").write_text(file.render(daemon.directory / "state"))
+            # A node may still be reading the file for the previous reload, so replace it atomically.
+            staged = daemon.directory / "corosync.conf.new"
+            staged.write_text(file.render(daemon.directory / "state"))
+            staged.replace(daemon.directory / "corosync.conf")
 
     def reload(self, file):
         self.install(file)
