@@ -110,9 +110,9 @@ HOOK_STOPPED = "hook: stopped, unknown, with time"
 
 
 def wait_until(guest: Guest, script: str) -> None:
-    """Wait until a script succeeds. The timeout is on the machine's clock, which slows down with the host."""
+    """Wait until a script succeeds."""
     loop = f"until {script}; do sleep 0.5; done >/dev/null"
-    guest.run(f"timeout 60 sh -c {shlex.quote(loop)} || {{ cat /srv/events; journalctl --lines=30; false; }}")
+    guest.run(f"timeout 180 sh -c {shlex.quote(loop)} || {{ cat /srv/events; journalctl --lines=30; false; }}")
 
 
 def wait_for_event(guest: Guest, event: str) -> None:

@@ -74,8 +74,6 @@ def _qemu_command(image: Path, *kernel_arguments: str) -> list[str]:
     arguments = ["root=/dev/nvme0n1", "rootwait", "rw", "console=ttyS0", "quiet", "systemd.getty_auto=no"]
     arguments += ["mitigations=off", "init_on_alloc=0", "cryptomgr.notests", *kernel_arguments]
     command = ["qemu-system-x86_64", "-nodefaults", "-display", "none", "-m", "1024", "-nic", "none"]
-    # A busy guest's clock counts instructions, so load on the host does not make its watchdogs expire.
-    command += ["-icount", "shift=2"]
     command += ["-drive", f"file={image / 'disk'},format=raw,if=none,id=disk,snapshot=on"]
     command += ["-device", "nvme,drive=disk,serial=disk"]
     command += ["-kernel", str(image / "kernel"), "-append", " ".join(arguments)]
