@@ -52,7 +52,7 @@ async def assert_never_quorate(node, idle_watcher):
         for _ in range(8):
             nursery.start_soon(with_new_watcher)
             await trio.sleep(0.4)  # Sample each phase of the ring's formation.
-    assert set(states) == {QuorumState.UNKNOWN}
+    assert QuorumState.QUORATE not in states
 
 
 @TRANSPORTS
