@@ -112,7 +112,8 @@ HOOK_STOPPED = "hook: stopped, unknown, with time"
 def wait_until(guest: Guest, script: str) -> None:
     """Wait until a script succeeds."""
     loop = f"until {script}; do sleep 0.5; done >/dev/null"
-    guest.run(f"timeout 180 sh -c {shlex.quote(loop)} || {{ cat /srv/events; journalctl --lines=30; false; }}")
+    diagnose = "cat /srv/events; journalctl --lines=30"
+    guest.run(f"timeout 180 sh -c {shlex.quote(loop)} || {{ {diagnose}; false; }}")
 
 
 def wait_for_event(guest: Guest, event: str) -> None:
