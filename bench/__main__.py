@@ -16,7 +16,7 @@ import click
 from harness import leftovers, requirements
 
 from . import machine
-from .measure import alternate, daemon_with_clients
+from .measure import daemon_with_clients, measure_table
 from .table import ROWS, control_spread, table, update_page
 
 RESULTS: Final = Path(__file__).parent / "results" / "latest.json"
@@ -40,10 +40,11 @@ def main(quick: bool, baseline: str | None, dry_run: bool, only: tuple[str, ...]
         raise click.ClickException(missing)
     leftovers.reap()
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # Otherwise every run would compile the package.
+    os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})  # The programs that a row starts inherit this.
     rounds, calls = (1, 96) if quick else (20, 960)
     rows = [row for row in ROWS if not only or row.command in only]
     with daemon_with_clients(baseline) as clients:
-        measured = [(row, alternate(rounds, clients.sides(row, calls))) for row in rows]
+        measured = measure_table(rounds, {row: clients.sides(row, calls) for row in rows})
     text = table(measured, machine.description(), baseline)
     click.echo(text)
     if not (quick or dry_run or only):

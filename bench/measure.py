@@ -15,13 +15,15 @@ import sys
 import tempfile
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 from harness.config import Config, Device, Node
 from harness.daemon import Daemon, one_node
 from harness.host import ROOT
 
-from .table import Row
+from .table import Rounds, Row
+
+Key = TypeVar("Key")
 
 BACKENDS: Final = ("blocking", "logging", "asyncio", "trio")
 
@@ -140,15 +142,31 @@ def _children_cpu_time() -> float:
     return (usage.ru_utime + usage.ru_stime) * 1e6
 
 
-def alternate(rounds: int, sides: Mapping[str, Callable[[], float]]) -> dict[str, list[float]]:
+def alternate(rounds: int, sides: Mapping[Key, Callable[[], float]]) -> dict[Key, list[float]]:
     """Measure each side once per round, in alternating order. An extra first round is a warm-up."""
-    results: dict[str, list[float]] = {name: [] for name in sides}
+    results: dict[Key, list[float]] = {name: [] for name in sides}
     order = list(sides)
     for _ in range(rounds + 1):
         for name in order:
             results[name].append(sides[name]())
         order.reverse()
     return {name: each[1:] for name, each in results.items()}
+
+
+def measure_table(
+    rounds: int, rows: Mapping[Row, Mapping[str, Callable[[], float]]]
+) -> list[tuple[Row, Rounds]]:
+    """Measure each side of each row once per round.
+
+    A virtual machine changes its speed for seconds at a time, even if it is idle. Rows are therefore only
+    comparable if their rounds cover the same period.
+    """
+    cells = {}
+    for row, sides in rows.items():
+        for name, measure in sides.items():
+            cells[row, name] = measure
+    results = alternate(rounds, cells)
+    return [(row, {name: results[row, name] for name in sides}) for row, sides in rows.items()]
 
 
 @contextlib.contextmanager

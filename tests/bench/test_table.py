@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import itertools
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
-from bench.__main__ import alternate
+from bench.measure import alternate, measure_table
 from bench.table import ROWS, control_spread, table, update_page
 from harness.host import ROOT
 
@@ -31,6 +32,14 @@ def test_benchmarks_run_in_alternating_order() -> None:
     given = alternate(2, {"ours": lambda: side("ours"), "C": lambda: side("C")})
     assert log == ["ours", "C", "C", "ours", "ours", "C"]
     assert given == {"ours": [4, 5], "C": [3, 6]}
+
+
+def test_slowdown_affects_rows_equally() -> None:
+    """The machine's speed halves in the middle of the run."""
+    times = itertools.chain([10.0] * 6, itertools.repeat(20.0))
+    sides = {"ctypes": lambda: next(times)}
+    (_, first), (_, second) = measure_table(5, {ROWS[0]: sides, ROWS[1]: sides})
+    assert first == second == {"ctypes": [10.0, 10.0, 20.0, 20.0, 20.0]}
 
 
 def test_control_spread_compares_same_measurement() -> None:
