@@ -424,10 +424,27 @@ def test_unchanged_requirement_causes_no_warning(tmp_path):
     assert "warning" not in run_from(tmp_path, old, with_totem(old, "token: 5000")).stdout
 
 
-def test_moved_mistake_causes_no_warning(tmp_path):
-    old = with_totem(THREE, "tokken: 5000", *interface(0, "ringnumber: 0"))
-    assert parse_corosync_conf(old).warnings
-    assert "warning" not in run_from(tmp_path, old, f"# a comment\n{old}").stdout
+MISTAKES = {
+    "ignored keys": with_totem(THREE, "tokken: 5000", *interface(0, "ringnumber: 0")),
+    "unknown name": with_totem(THREE, "flavor: mint"),
+    "quoted value": THREE.replace("node1", '"node1"'),
+    "second nodelist": THREE + "\nnodelist {\n}\n",
+    "unclosed section": with_totem(THREE, "logging {", "}"),
+    "shared address": THREE.replace("10.0.0.3", "10.0.0.2"),
+}
+
+
+@pytest.mark.parametrize("old", MISTAKES.values(), ids=MISTAKES)
+def test_moved_mistake_causes_no_warning(old, tmp_path):
+    new = f"# a comment\n{old}"
+    assert parse_corosync_conf(old).warnings != parse_corosync_conf(new).warnings
+    assert "warning" not in run_from(tmp_path, old, new).stdout
+
+
+@pytest.mark.parametrize("new", MISTAKES.values(), ids=MISTAKES)
+def test_new_mistake_causes_warning(new, tmp_path):
+    reported = run_from(tmp_path, THREE, new).stdout
+    assert parse_corosync_conf(new).warnings[0] in reported
 
 
 @pytest.mark.parametrize(("before", "after", "hosts"), [(4, 3, []), (3, 5, ["host4, host5"])])

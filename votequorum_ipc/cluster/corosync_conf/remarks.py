@@ -58,11 +58,11 @@ def file_mistakes(
     yield from _ignored_key_warnings(parsed)
     yield from _nodelist_warnings(parsed)
     yield from _value_warnings(parsed)
-    messages = [*quorum_warnings(parsed.entries, cluster), *_node_warnings(nodes)]
+    yield from map(_mistake_without_line, quorum_warnings(parsed.entries, cluster))
+    yield from _startup_warnings(nodes)
+    yield from map(_mistake_without_line, _node_warnings(nodes))
     if parsed.release >= STRICT_PING_TIMERS:
-        messages += link_warnings(parsed.entries, nodes)
-    for message in messages:
-        yield Mistake(message, subject=message)  # These messages have no line numbers.
+        yield from map(_mistake_without_line, link_warnings(parsed.entries, nodes))
 
 
 def root_cause(error: ConfigurationError, parsed: ParsedFile) -> str:
@@ -90,7 +90,7 @@ def _unclosed_section(openings: Sequence[Opening]) -> Mistake | None:
             name = parent.rpartition(".")[2]
             start = opened_at[parent]
             message = f"the {name} section opened on line {start} is not closed before line {line}"
-            return Mistake(message, subject=("unclosed", parent))
+            return Mistake(message, subject=("unclosed", name))
         opened_at[section] = line
     return None
 
@@ -134,10 +134,14 @@ def link_warnings(entries: FileKeys, nodes: Sequence[ListedNode]) -> Iterator[st
             )
 
 
-def _node_warnings(nodes: Sequence[ListedNode]) -> Iterator[str]:
+def _startup_warnings(nodes: Sequence[ListedNode]) -> Iterator[Mistake]:
     for node in nodes:
-        if node.startup_error:
-            yield f"{node} can never join, but still counts toward the expected votes: {node.startup_error}"
+        if error := node.startup_error:
+            message = f"{node} can never join, but still counts toward the expected votes: {error}"
+            yield Mistake(message, subject=(str(node), error.reason, error.remedy))
+
+
+def _node_warnings(nodes: Sequence[ListedNode]) -> Iterator[str]:
     name_counts = Counter(get_string(node.keys, "name") for node in nodes)
     for name, count in name_counts.items():
         if name and count > 1:
@@ -175,6 +179,10 @@ def _nodelist_warnings(parsed: ParsedFile) -> Iterator[Mistake]:
 
 def _mistake_on_line(line: int, description: str) -> Mistake:
     return Mistake(f"line {line}: {description}", subject=description)
+
+
+def _mistake_without_line(message: str) -> Mistake:
+    return Mistake(message, subject=message)
 
 
 def _ignored_key_warnings(parsed: ParsedFile) -> Iterator[Mistake]:
