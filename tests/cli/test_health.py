@@ -144,6 +144,15 @@ async def test_changed_node_id_is_reported_once(down: tuple[int, ...]) -> None:
     assert "unknown node 'typo'" in judged(overview, FIGURES, {}, off=["typo"]).line()
 
 
+@pytest.mark.parametrize("down", [(), (2, 3)], ids=["quorate", "not quorate"])
+async def test_threshold_on_healthy_metric_names_it(down: tuple[int, ...]) -> None:
+    async with simulated_cluster(nodes=3) as cluster:
+        cluster.kill(*down)
+        async with Observer(cluster.address(1), seconds=DEADLINE) as observer:
+            overview = await observer.read()
+    assert "; configuration is 0 |" in judged(overview, {"configuration": "1:"}, {}).line()
+
+
 async def test_non_voting_device_is_warning() -> None:
     async with simulated_cluster(nodes=3, device=DeviceConfig(votes=1), expected_votes=4) as cluster:
         result = await health(cluster)

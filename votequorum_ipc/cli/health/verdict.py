@@ -120,7 +120,7 @@ def judged(
         if state is HealthState.UNKNOWN:
             sentences.append(f"{figure.name} is unknown")
         elif state is not HealthState.OK and (status.quorate or not _is_covered(figure, status)):
-            sentences.append(figure.problem)
+            sentences.append(figure.problem or f"{figure.name} is {figure.value}")
 
     # Without the statistics, a lost token would go unnoticed.
     if worst is HealthState.OK and is_failure(overview.errors.get("stats")):
