@@ -54,12 +54,14 @@ def examples():
     config = ClusterConfig.of(2, two_node=True)
     notification = votequorum.QUORUM_NOTIFICATION
     raw = notification.encode(quorate=1, context=0, node_list=[(7, 1)])
+    report = check(config)
+    effort = dataclasses.replace(report.effort, seconds=1.0)  # Otherwise, every run gives a new pickle.
     return {
         "message": notification.construct.parse(raw),
         "config": config,
         "conf": parse_corosync_conf(CONF),
         "latency": Latency(0.001, 0.002, seed=3),
-        "report": check(config),
+        "report": dataclasses.replace(report, effort=effort),
     }
 
 

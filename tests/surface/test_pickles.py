@@ -106,5 +106,5 @@ def test_recording_adds_only_new_pickles(tmp_path):
     first.write_text(json.dumps(release))
 
     record(second)
-    assert json.loads(second.read_text())["classes"] == {"votequorum_ipc.RingId": missing}
+    assert json.loads(second.read_text()) == {"classes": {"votequorum_ipc.RingId": missing}, "examples": {}}
     assert set(pickles_in(first)).isdisjoint(pickles_in(second))
