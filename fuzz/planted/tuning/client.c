@@ -1,5 +1,7 @@
 /* A one-shot cluster status tool with planted bugs.
  *
+ * This file also has the bugs of ../held-out/bugs.toml. Don't tune a strategy on those.
+ *
  * Usage: client BUG|none
  *
  * Prints "quorate" and exits with 0 if the node is quorate. Otherwise, prints "not quorate" or an error

@@ -1,5 +1,7 @@
 /* A votequorum service for a fixed cluster of two nodes, with planted bugs.
  *
+ * This file also has the bugs of ../held-out/bugs.toml. Don't tune a strategy on those.
+ *
  * Usage: server BUG|none SERVICE_NAME [shm|socket]
  */
 #include <signal.h>
