@@ -73,9 +73,9 @@ def public_names():
         if package.ispkg:
             for name in getattr(importlib.import_module(package.name), "__all__", ()):
                 yield f"{package.name}.{name}"
-    for event in vars(events):  # Stories contain these.
-        if not event.startswith("_"):
-            yield f"{events.__name__}.{event}"
+    for name, value in vars(events).items():  # Stories contain these.
+        if isinstance(value, type) and not name.startswith("_"):
+            yield f"{events.__name__}.{name}"
 
 
 def public_classes():
