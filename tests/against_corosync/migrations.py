@@ -112,9 +112,13 @@ class Operator:
         """Reload, wait for the links, and verify that no node was lost in the meantime."""
         ring = self.settle().ring_id
         self.reload(file)
+        self.wait_for_links(file)
+        assert self.settle().ring_id == ring
+
+    def wait_for_links(self, file):
+        """Wait until knet has connected links to the running nodes, and to no others."""
         for daemon in self.running:
             eventually(lambda daemon=daemon: self.is_connected(daemon, file), otherwise=self.describe)
-        assert self.settle().ring_id == ring
 
     def is_connected(self, daemon, file):
         output = daemon.run(["corosync-cfgtool", "-s"]).stdout
@@ -140,6 +144,10 @@ class Operator:
         for machine in machines:
             self.stop(machine)
             margins.append(self.margin())
+            file = self.daemons[machine].config
+            if file.totem.get("transport", "knet") == "knet":
+                # If a node returns before its links have timed out, it sometimes can't rejoin for minutes.
+                self.wait_for_links(file)
             self.start(machine)
             self.settle()
         return min(margins)
