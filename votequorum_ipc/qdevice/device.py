@@ -3,13 +3,15 @@
 There is no background task: events are read whenever the program calls a method. Each vote is tied to the
 ring and deadline of its `View`. `cast` does not send a vote that is late or belongs to another ring, and
 if the ring changes while a vote is in transit, corosync rejects it. See votequorum_qdevice_poll(3).
+
+corosync can replace a vote with an earlier one (see `last_vote`). `next_view` and `changed` correct that.
 """
 
 from __future__ import annotations
 
 import contextlib
 import logging
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final, Self
@@ -37,9 +39,11 @@ from ..types import (
     InfoFlags,
     NodeInfo,
     NodelistNotification,
+    QuorumNotification,
     RingId,
 )
 from ..votequorum import Votequorum
+from .last_vote import LastVote
 from .schedule import MAX_VOTE_AGE, Round, Schedule, Timeouts
 from .settings import MODEL_NOT_SET, Settings
 from .upstream import find_corosync_qdevice
@@ -101,6 +105,9 @@ class QuorumDevice:
     cancelled while the registration is pending, the device first waits up to 80 seconds for the registration
     to complete. `left_behind` lists any state that could not be removed.
 
+    After a membership change, corosync can go back to a vote that was cast for the previous membership. The
+    device corrects this during `next_view` and `changed`, so do all waiting in one of these methods.
+
     If the daemon exits, every method raises `Library`. To register again, re-enter the context manager.
 
     The device logs a warning if the configured votes let two partitions be quorate even though it votes for
@@ -156,6 +163,7 @@ class QuorumDevice:
         resets it to None."""
         self._resources = contextlib.AsyncExitStack()
         self._schedule = Schedule()
+        self._last_vote = LastVote()
         self._latest_deadline: tuple[float, float] | None = None
         """The latest view's deadline, on the clock of its event loop and as a `steady_time` value."""
         self._votequorum: Votequorum
@@ -197,19 +205,25 @@ class QuorumDevice:
     async def next_view(self, interval: float = 2.0) -> View:
         """Wait until it's time to vote again, and return the `View` to base the vote on.
 
-        A vote is due immediately after registration and after each membership change.
+        A vote is due immediately after registration and after each membership change. It is also due if
+        corosync has stopped counting a yes that is too old to repeat.
 
         Args:
             interval: How often to vote while the membership is stable, in seconds. Capped at one third of
                 `quorum.device.timeout`.
         """
+
+        def is_too_early() -> bool:
+            return self._schedule.is_current(self._round) and steady_time() < self._schedule.due(interval)
+
         with move_on_after(self._schedule.due(interval) - steady_time()):
-            await self.changed()
+            await self._handle_events_while(is_too_early)
         while True:
             await self._votequorum.dispatch(DispatchFlags.ALL)
             self._round = self._schedule.start_round(steady_time())
             info = await retry(self._votequorum.getinfo, deadline=_loop_deadline(self._round))
             await self._votequorum.dispatch(DispatchFlags.ALL)
+            await retry(self._correct_old_vote, deadline=_loop_deadline(self._round))
             if self._schedule.is_current(self._round):
                 break
         view = View(
@@ -228,9 +242,7 @@ class QuorumDevice:
 
     async def changed(self) -> None:
         """Wait until the membership has changed since the last call to `next_view` or `cast`."""
-        await self._votequorum.dispatch(DispatchFlags.ALL)
-        while self._schedule.is_current(self._round):
-            await self._votequorum.dispatch(DispatchFlags.ONE)
+        await self._handle_events_while(lambda: self._schedule.is_current(self._round))
 
     async def cast(self, vote: bool, view: View | None = None) -> None:
         """Report that the device is alive, and whether it votes (votequorum_qdevice_poll(3)).
@@ -316,10 +328,14 @@ class QuorumDevice:
         # Keeps a rename from overlapping with calls that use the name.
         self._name_lock = current().lock()
         self._schedule = Schedule()
+        self._last_vote = LastVote()
         deadline = current_time() + self._schedule.timeouts.timeout
 
         connect = partial(
-            self._connect, nodelist_notify=self._on_nodelist, expectedvotes_notify=self._on_expected_votes
+            self._connect,
+            nodelist_notify=self._on_nodelist,
+            quorum_notify=self._on_quorum,
+            expectedvotes_notify=self._on_expected_votes,
         )
         try:
             votequorum = await retry(connect, deadline=deadline)
@@ -351,7 +367,12 @@ class QuorumDevice:
         return await Votequorum.initialize(address=self._address, server_uids=self._server_uids, **callbacks)
 
     def _on_nodelist(self, event: NodelistNotification) -> None:
+        if event.ring_id != self._schedule.ring_id:
+            self._last_vote.on_new_ring()
         self._schedule.on_ring(event.ring_id, event.members, steady_time())
+
+    def _on_quorum(self, event: QuorumNotification) -> None:
+        self._last_vote.on_quorum(event.quorate, steady_time())
 
     def _on_expected_votes(self, event: ExpectedVotesNotification) -> None:
         self._settings.announced_expected_votes = event.expected_votes
@@ -436,13 +457,14 @@ class QuorumDevice:
         return view.deadline - clock_offset()
 
     async def _poll(self, vote: bool, voting_round: Round) -> None:
+        poll = partial(self._poll_once, vote, voting_round, decided_at=steady_time())
         async with self._name_lock:
             try:
-                await retry(self._poll_once, vote, voting_round, deadline=_loop_deadline(voting_round))
+                await retry(poll, deadline=_loop_deadline(voting_round))
             except (Access, InvalidParam, NotExist) as error:
                 raise await self._handle_rejection(error) from None
 
-    async def _poll_once(self, vote: bool, voting_round: Round) -> None:
+    async def _poll_once(self, vote: bool, voting_round: Round, *, decided_at: float) -> None:
         await self._votequorum.dispatch(DispatchFlags.ALL)
         # Don't yield between these checks and the request. Otherwise another task could block the event loop,
         # and the ring could change or the deadline could pass before we send the vote.
@@ -454,6 +476,8 @@ class QuorumDevice:
             )
         if vote and now > voting_round.deadline:
             raise Timeout(f"the vote missed its deadline by {now - voting_round.deadline:.3f} s")
+        # Record the vote first, because corosync may get it even if we are cancelled.
+        self._last_vote.on_vote(vote, decided_at=decided_at, expires_at=now + self._schedule.timeouts.timeout)
         try:
             await self._votequorum.qdevice_poll(self._name, vote, voting_round.ring_id)
         except MessageError as error:
@@ -495,6 +519,45 @@ class QuorumDevice:
             f"the registered quorum device is now {info.qdevice_name!r}, not {self._name!r}; "
             "another program has renamed or replaced the device"
         )
+
+    # --- Correcting an old vote ---
+
+    async def _handle_events_while(self, condition: Callable[[], bool]) -> None:
+        await self._votequorum.dispatch(DispatchFlags.ALL)
+        while True:
+            await retry(self._correct_old_vote)
+            if not condition():
+                return
+            await self._votequorum.dispatch(DispatchFlags.ONE)
+
+    async def _correct_old_vote(self) -> None:
+        """Make corosync count the last vote, if a change of quorum suggests that it counts another one.
+
+        If this is cancelled, the next call starts over.
+        """
+        while self._last_vote.needs_check:
+            async with self._name_lock:
+                changes = self._last_vote.changes
+                if self._last_vote.needs_check:  # Another task may have seen a new ring by now.
+                    await self._repeat_vote_if_replaced()
+                self._last_vote.on_checked(changes)
+
+    async def _repeat_vote_if_replaced(self) -> None:
+        vote = self._last_vote.is_yes(steady_time())
+        decided_at = self._last_vote.decided_at
+        # A poll restarts corosync's timer, so a later yes could outlive `vote_life`.
+        voting_round = Round(self.ring_id, deadline=decided_at + MAX_VOTE_AGE)
+        info = await self._votequorum.getinfo()
+        if (InfoFlags.QDEVICE_CAST_VOTE in info.flags) == vote:
+            return
+        try:
+            await self._poll_once(vote, voting_round, decided_at=decided_at)
+        except Timeout:
+            self._schedule.make_due()
+        except (Access, InvalidParam, MessageError, NotExist):
+            pass  # Either the ring has changed, or the next `cast` reports the problem.
+        else:
+            _log.info("quorum device %s: corrected an old vote in corosync", printable(self._name))
 
 
 def _loop_deadline(voting_round: Round) -> float:

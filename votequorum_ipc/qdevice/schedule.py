@@ -81,7 +81,7 @@ class Schedule:
             return
         self.ring_id = ring_id
         self.members = members
-        self._round_started_at = -math.inf
+        self.make_due()
         if self.is_alive(now):
             self._expires_at = now + self.timeouts.sync_timeout
 
@@ -99,6 +99,10 @@ class Schedule:
     def due(self, interval: float) -> float:
         """Return the time at which the next round is due. After a ring change, this is in the past."""
         return self._round_started_at + min(interval, self.timeouts.timeout / MIN_POLLS_PER_TIMEOUT)
+
+    def make_due(self) -> None:
+        """Make the next round due immediately."""
+        self._round_started_at = -math.inf
 
     def start_round(self, now: float) -> Round:
         """Start and return a new round of voting."""

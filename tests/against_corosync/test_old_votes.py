@@ -1,0 +1,95 @@
+"""Tests that corosync restores a vote that was cast while the token was lost, and that a device corrects it.
+
+The device runs on node 2, because an idle ring's token rests on node 1, which could still send with it.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+
+import pytest
+import trio
+
+from harness.config import Config, Device, Node
+from harness.waiting import DEADLINE
+from tests.qdevice.support import CAST, watch
+from votequorum_ipc import NodelistNotification, QuorumNotification, Votequorum
+from votequorum_ipc.qdevice import QuorumDevice
+
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("no_withdrawal_timeout")]
+
+NEVER = 600
+"""Seconds. A timeout or an interval that doesn't elapse during a test."""
+
+
+def pair(sync_timeout=NEVER):
+    device = Device(model="votequorum-ipc", timeout=NEVER * 1000, sync_timeout=sync_timeout * 1000)
+    # The token timeout leaves time to vote before corosync notices the partition.
+    return Config(nodes=(Node(1), Node(2)), device=device, totem={"token": 2000})
+
+
+async def next_of(vq, event_type):
+    while not isinstance(event := await vq.next_event(), event_type):
+        pass
+    return event
+
+
+async def change_vote_without_token(cluster, vq, vote):
+    """Register a device, isolate its node, and change the vote to `vote`. Return the new ring's id."""
+    await vq.trackstart()
+    poll = partial(vq.qdevice_poll, "device", ring_id=(await next_of(vq, NodelistNotification)).ring_id)
+    await vq.qdevice_register("device")
+    await poll(vote)
+    cluster.isolate(2)
+    await poll(not vote)
+    await poll(vote)
+    return (await next_of(vq, NodelistNotification)).ring_id
+
+
+@pytest.mark.parametrize("old_vote", [True, pytest.param(False, marks=pytest.mark.extended)])
+async def test_corosync_restores_old_vote(start_cluster, old_vote):
+    cluster = start_cluster(pair())
+    with cluster[2].namespace():
+        vq = await Votequorum.initialize()
+    async with vq:
+        with trio.fail_after(DEADLINE):
+            ring_id = await change_vote_without_token(cluster, vq, old_vote)
+            await vq.qdevice_poll("device", not old_vote, ring_id)
+            assert (await next_of(vq, QuorumNotification)).quorate is not old_vote
+            assert (await next_of(vq, QuorumNotification)).quorate is old_vote
+        assert (CAST in (await vq.getinfo()).flags) is old_vote
+
+
+@pytest.mark.extended
+async def test_corosync_restores_yes_of_dead_device(start_cluster):
+    cluster = start_cluster(pair(sync_timeout=1))
+    with cluster[2].namespace():
+        vq = await Votequorum.initialize()
+    async with vq:
+        with trio.fail_after(DEADLINE):
+            await change_vote_without_token(cluster, vq, True)
+            assert not (await next_of(vq, QuorumNotification)).quorate
+            assert (await next_of(vq, QuorumNotification)).quorate
+
+
+@pytest.mark.parametrize("old_vote", [True, pytest.param(False, marks=pytest.mark.extended)])
+async def test_device_corrects_old_vote(start_cluster, old_vote):
+    cluster = start_cluster(pair())
+
+    async def keep_voting(device):
+        while True:
+            view = await device.next_view(NEVER)
+            await device.cast(not old_vote, view)
+
+    with cluster[2].namespace():
+        async with QuorumDevice("device") as device, watch(cluster[2]) as (node,):
+            view = await device.next_view()
+            await device.cast(old_vote, view)
+            cluster.isolate(2)
+            await device.cast(not old_vote, view)
+            await device.cast(old_vote, view)
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(keep_voting, device)
+                decisions = [await node.settled(2) for _ in range(3)]
+                nursery.cancel_scope.cancel()
+    assert decisions == [not old_vote, old_vote, not old_vote]
