@@ -164,11 +164,9 @@ def has_majority_with_device(cluster: SimulatedCluster):
     """Return whether any partition could have quorum, if the device voted for it."""
     nodes = len(cluster.config.nodeids)
     device_votes = cluster.config.device.votes or nodes - 1
-    for partition in cluster.model.partitions():
-        running = [node for node in partition if not cluster.model.is_paused(node)]
-        if running and 2 * (len(running) + device_votes) > nodes + device_votes:
-            return True
-    return False
+    model = cluster.model
+    sizes = [len(model.node(node).members) for node in model.nodes if not model.is_paused(node)]
+    return any(2 * (size + device_votes) > nodes + device_votes for size in sizes)
 
 
 def one_quorate_partition(state, cluster):
