@@ -17,16 +17,19 @@ DEVICE_NAME = "prefer-node-1"
 POLL_INTERVAL = 2  # Seconds. Must be well below quorum.device.timeout.
 
 
-async def poll(vq: Votequorum, rings: trio.MemoryReceiveChannel[NodelistNotification]) -> None:
-    ring = await rings.receive()
+async def poll(vq: Votequorum, events: trio.MemoryReceiveChannel[object]) -> None:
+    ring = await events.receive()
+    assert isinstance(ring, NodelistNotification)
     while True:
         cast_vote = 1 in ring.members  # Must be true in at most one partition.
         # MessageError: a newer ring has formed, and its event follows. TryAgain: corosync is busy.
         with contextlib.suppress(MessageError, TryAgain):
             await vq.qdevice_poll(DEVICE_NAME, cast_vote, ring.ring_id)
-        # A new ring ends this wait early, so the next poll is immediate.
+        # An event ends this wait early, so the next poll is immediate.
         with trio.move_on_after(POLL_INTERVAL):
-            ring = await rings.receive()
+            event = await events.receive()
+            if isinstance(event, NodelistNotification):
+                ring = event
 
 
 async def unregister(vq: Votequorum) -> None:
@@ -37,8 +40,10 @@ async def unregister(vq: Votequorum) -> None:
 
 
 async def main(address: str | None) -> None:
-    send_ring, rings = trio.open_memory_channel[NodelistNotification](math.inf)
-    async with Votequorum.initialize(nodelist_notify=send_ring.send_nowait, address=address) as vq:
+    sender, events = trio.open_memory_channel[object](math.inf)
+    async with Votequorum.initialize(
+        nodelist_notify=sender.send_nowait, quorum_notify=sender.send_nowait, address=address
+    ) as vq:
         await vq.trackstart()  # The first event describes the current ring.
         try:
             await vq.qdevice_register(DEVICE_NAME)
@@ -48,7 +53,7 @@ async def main(address: str | None) -> None:
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(vq.dispatch)
-                nursery.start_soon(poll, vq, rings)
+                nursery.start_soon(poll, vq, events)
         finally:
             await unregister(vq)
 

@@ -10,7 +10,7 @@ import pytest
 from harness.config import Config, Device, Node
 from harness.host import ROOT
 from harness.waiting import DEADLINE, eventually
-from votequorum_ipc import InfoFlags
+from votequorum_ipc import InfoFlags, QuorumNotification
 from votequorum_ipc.blocking import Votequorum
 
 PROGRAM = (ROOT / "examples" / "low_level_device.py").read_text()
@@ -44,6 +44,26 @@ def test_device_polls_after_new_ring(start_cluster):
         cluster.partition([1], [2])
         cluster.wait_agreed()
         assert [node.status().quorate for node in cluster] == [True, False]
+
+
+@pytest.mark.extended
+def test_device_corrects_old_vote(start_cluster):
+    """The test changes the vote while the token is lost, as a decision that uses the network would."""
+    program = PROGRAM.replace("POLL_INTERVAL = 2", "POLL_INTERVAL = 1800")
+    device = Device(votes=1, timeout=HOUR_IN_MS, sync_timeout=HOUR_IN_MS)
+    cluster = start_cluster(Config(nodes=(Node(1), Node(2)), device=device, totem={"token": 2000}))
+    with voting_device(cluster[2], program), cluster[2].namespace(), Votequorum.initialize() as vq:
+        vq.trackstart()
+        ring_id = vq.next_event(timeout=DEADLINE).ring_id
+        cluster.isolate(2)
+        vq.qdevice_poll("prefer-node-1", False, ring_id)
+        vq.qdevice_poll("prefer-node-1", True, ring_id)
+        decisions = []
+        while len(decisions) < 4:
+            event = vq.next_event(timeout=DEADLINE)
+            if isinstance(event, QuorumNotification):
+                decisions.append(event.quorate)
+    assert decisions == [True, False, True, False]
 
 
 @pytest.mark.extended
