@@ -1,6 +1,9 @@
 """Vote for the partition that holds a lease in a shared directory.
 
-Example: python lease_file.py /shared/dir
+Example: python lease_file.py /mnt/shared/quorum
+
+The directory must be below the file system's mount point. The mount point itself also exists while nothing is
+mounted, so a node could take a lease of its own there.
 
 Protects against: split brain, in clusters of any size, provided that the device's votes are safe (as the
 default is). One node holds the lease, and the holder's partition gets the device's vote. If the holder dies

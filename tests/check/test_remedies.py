@@ -13,6 +13,8 @@ from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 
 from .configurations import conf
 
+UPDATE = "(update it whenever you add or remove a node)"
+
 
 @pytest.mark.parametrize(
     ("net", "helps"), [(("host: q",), True), ((), False), (("host: q", "tls: 2"), False)]
@@ -31,11 +33,12 @@ def test_unsafe_device_votes_get_a_remedy(nodes: int, votes: int) -> None:
     """After a cold start, these clusters split with any device, because the nodes don't expect its votes."""
     config = ClusterConfig.of(nodes, device=DeviceConfig(votes=votes))
     [bad] = with_remedies(check(config), seconds=5, total_seconds=0).bad
-    assert bad.remedies[0] == Remedy(f"set expected_votes: {nodes + votes}", still_bad=())
+    assert bad.remedies[0] == Remedy(f"set expected_votes: {nodes + votes} {UPDATE}", still_bad=())
 
 
 def test_remedy_removes_expected_votes_tracking() -> None:
     """corosync ignores `expected_votes` while that option is set."""
     config = ClusterConfig.of(3, device=DeviceConfig(votes=1), expected_votes=4, expected_votes_tracking=True)
     [bad] = with_remedies(check(config), seconds=5, total_seconds=0).bad
-    assert bad.remedies[0] == Remedy("remove expected_votes_tracking and set expected_votes: 4", still_bad=())
+    text = f"remove expected_votes_tracking and set expected_votes: 4 {UPDATE}"
+    assert bad.remedies[0] == Remedy(text, still_bad=())

@@ -154,7 +154,7 @@ def flags(daemon: Daemon) -> list[str]:
 
 
 async def test_lease_example_matches_page(tmp_path: Path) -> None:
-    found = re.search(r"^# python (examples/\S+) /shared/quorum\n(.*)\n```$", TEXT, re.MULTILINE)
+    found = re.search(r"^# python (examples/\S+) /mnt/shared/quorum\n(.*)\n```$", TEXT, re.MULTILINE)
     assert found
     async with simulated_cluster(nodes=2, device=DeviceConfig(votes=1)) as cluster:
         command = [sys.executable, str(ROOT / found[1]), str(tmp_path), "--address", cluster.address(1)]

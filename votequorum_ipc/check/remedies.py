@@ -102,7 +102,7 @@ def _common_changes(config: ClusterConfig) -> Iterator[tuple[str, ClusterConfig]
     if config.device is not None and config.device.votes:
         # A node that has just started doesn't expect the votes in `device.votes`, so its quorum is too low.
         total = sum(node.votes for node in config.nodes) + config.device.votes
-        remedy = f"set expected_votes: {total}"
+        remedy = f"set expected_votes: {total} (update it whenever you add or remove a node)"
         if config.expected_votes_tracking:
             remedy = f"remove expected_votes_tracking and {remedy}"  # That option overrides expected_votes.
         yield remedy, replace(config, expected_votes=total, expected_votes_tracking=False)

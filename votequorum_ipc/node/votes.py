@@ -126,7 +126,8 @@ class ConfiguredVotes:
         return (
             f"until corosync has seen all nodes, two partitions can be quorate {condition}: one with "
             f"{without_device} of {self.total} votes, and the other nodes with the device; "
-            f"once all nodes are up, {remedy} in the quorum section of corosync.conf on all nodes"
+            f"once all nodes are up, {remedy} in the quorum section of corosync.conf on all nodes, and "
+            "update it whenever you add or remove a node"
         )
 
     def _smallest_rival(self) -> int | None:

@@ -92,7 +92,7 @@ class _Record:
 class Lease:
     """A vote callback that gives the device's vote to at most one partition.
 
-    To use it, call `run_qdevice("shared-disk", Lease("/shared/quorum"))`.
+    To use it, call `run_qdevice("shared-disk", Lease("/mnt/shared/quorum"))`.
 
     The device only votes in the lease holder's partition. If the holder stops renewing the lease, another
     node takes over after a timeout (the `silence` argument). The device starts voting in that node's
@@ -105,13 +105,17 @@ class Lease:
     vote counts let two partitions be quorate with any device. The device then logs a warning when it starts.
     See "How many votes" in docs/quorum-devices.md.
 
-    There is one caveat. While a membership change is in progress, `getinfo` still reports the previous vote
+    After a membership change, corosync can briefly count an old vote; see "What a lease guarantees" in
+    docs/quorum-devices.md.
+
+    While a membership change is in progress, `getinfo` still reports the previous vote
     and quorum, so two partitions can appear quorate. A flapping link can prolong the change indefinitely.
     Applications should therefore use `watch_quorum`, which reports `UNKNOWN` during a change, and stop their
     work if the state stays `UNKNOWN` for too long.
 
     Args:
-        store: A directory that all nodes share, or a `LeaseStore`.
+        store: A directory that all nodes share, or a `LeaseStore`. The directory must not be the mount point
+            of the shared file system; see `LeaseDirectory`.
         silence: If the lease isn't renewed for this many seconds, another node takes it over.
     """
 
@@ -195,6 +199,9 @@ class Lease:
 
 class LeaseDirectory:
     """A `LeaseStore` that keeps records in a shared directory, as files `lease.1`, `lease.2` and so on.
+
+    The directory must already exist, below the file system's mount point. The mount point itself also exists
+    while nothing is mounted, so a node could take a lease of its own there.
 
     Writes must be visible to other nodes immediately. For NFS, use the mount options `noac,lookupcache=none`.
     The file system must not depend on the quorum of this cluster, which rules out GFS2 and OCFS2.

@@ -42,7 +42,7 @@ _BARRIER: Final = "runtime.votequorum.ev_barrier"
 MODEL_NOT_SET: Final = (
     f"{MODEL} is not set, so a quorum device has no votes on this node; once all nodes are up, add a device "
     "section with 'model: votequorum-ipc' to the quorum section of corosync.conf on all nodes, then reload; "
-    "unless every node has one vote, also set 'votes' there and 'expected_votes' in the quorum section "
+    "unless every node has one vote, also set 'votes' there "
     "(for a simulated cluster, use votequorum-ipc serve --nodes 2 --device 1)"
 )
 

@@ -122,7 +122,8 @@ def unsafe_reason(info: NodeInfo | None, nodelist: Mapping[str, Value], *, stric
         return (
             f"another partition could be quorate too, because quorum requires only {info.quorum} of "
             f"{total_votes} votes until corosync has seen all nodes; start the missing nodes, then "
-            f"set expected_votes: {total_votes} in the quorum section of corosync.conf"
+            f"set expected_votes: {total_votes} in the quorum section of corosync.conf, and update it "
+            "whenever you add or remove a node"
         )
     return ""
 
