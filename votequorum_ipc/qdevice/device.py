@@ -106,7 +106,7 @@ class QuorumDevice:
     to complete. `left_behind` lists any state that could not be removed.
 
     After a membership change, corosync can go back to a vote that was cast for the previous membership. The
-    device corrects this during `next_view` and `changed`, so do all waiting in one of these methods.
+    device corrects this only during `next_view` and `changed`, so don't sleep between rounds.
 
     If the daemon exits, every method raises `Library`. To register again, re-enter the context manager.
 
