@@ -112,7 +112,7 @@ def _describe_fields(message: Layout, fields: Any) -> str:
     for name, value in fields._asdict().items():
         if name in _FIELD_FORMATTERS:
             descriptions.append(_FIELD_FORMATTERS[name](value))
-        elif name not in _HIDDEN_FIELDS:
+        elif name not in _HIDDEN_FIELDS and name != message._header.error:
             descriptions.append(f"{name.replace('_', ' ')} {_format_value(value)}")
     return ", ".join(filter(None, descriptions))
 
@@ -198,7 +198,6 @@ _HIDDEN_FIELDS: Final = frozenset(
         "connection",
         "connection_type",
         "context",
-        "error",
         "guarantee",
         "interfaces",
         "iter_handle",

@@ -24,7 +24,7 @@ class Handles:
         with contextlib.suppress(MessageError):
             layout = identify(self._service, response, from_server=True)
             fields = dict(zip(layout.fields, layout.decode(response), strict=True))
-            if fields.get("error") == self._service.fuzz_hints.success_code:
+            if layout._header.error and fields[layout._header.error] == self._service.fuzz_hints.success_code:
                 self._values.update(fields)
 
     def inserted(self, request: bytes, names: tuple[str, ...]) -> bytes:

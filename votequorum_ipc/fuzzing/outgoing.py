@@ -29,6 +29,13 @@ class Outgoing:
     source: dict[str, Any] | None = None
     """The fields that `data` was encoded from, before any mutation."""
 
+    @property
+    def _error_name(self) -> str:
+        """The name of the header's `error` among the fields."""
+        if self.layout is None:
+            return "error"
+        return self.layout._header.error or "error"
+
     def fields(self) -> dict[str, Any]:
         """Return the fields as the client sees them. For a malformed message, return what is known."""
         if self.layout is not None and len(self.data) >= ID_AND_SIZE.size:
@@ -42,7 +49,7 @@ class Outgoing:
         if self.source is not None:
             return self.source
         with contextlib.suppress(MessageError):
-            return {"error": reply_error(self.data)}
+            return {self._error_name: reply_error(self.data)}
         return {}
 
     def frame(self) -> Frame:
@@ -59,15 +66,15 @@ class Outgoing:
         fields = self.fields()
         if fields.keys() != set(self.layout.fields):
             return self._with_error(changes)
-        if "error" in fields:
-            fields = fields | {"error": self.service.fuzz_hints.success_code}
+        if self.layout._header.error is not None:
+            fields = fields | {self._error_name: self.service.fuzz_hints.success_code}
         return encode(self.service, self.layout, fields, changes) or self
 
     def _with_error(self, changes: Changes) -> Outgoing:
-        if "error" not in changes or self.layout is None:
+        if self.layout is None or self.layout._header.error not in changes:
             return self
-        start = offset_of(self.layout.construct, "error")
-        error = changes["error"].to_bytes(4, sys.byteorder, signed=True)
+        start = offset_of(self.layout.construct, self._error_name)
+        error = changes[self._error_name].to_bytes(4, sys.byteorder, signed=True)
         return replace(self, data=self.data[:start] + error + self.data[start + len(error) :])
 
 

@@ -13,6 +13,7 @@ import construct as c
 
 from ..wire import Layout
 from ..wire.fields import CharArray, CountOf, MarName, unnamed
+from ..wire.header_names import HeaderNames
 from ..wire.parts import Piece, pieces
 from .constructs import count_field_names, is_prefixed_array
 
@@ -62,13 +63,13 @@ def mutation_sites(layout: Layout, data: bytes) -> Iterator[Site]:
         if piece.name in name_lengths:
             yield Site(piece.name, Lie.TERMINATOR, piece.start, piece.size, piece.field.fmtstr)
         elif piece.name:
-            yield from _sites_of(piece, is_count=piece.name.rpartition(".")[2] in counts)
+            yield from _sites_of(piece, layout._header, is_count=piece.name.rpartition(".")[2] in counts)
         elif previous and piece.size and isinstance(piece.field, c.Padded):
             yield Site(previous, Lie.PADDING, piece.start, piece.size)
         previous = piece.name
 
 
-def _sites_of(piece: Piece, *, is_count: bool) -> Iterator[Site]:
+def _sites_of(piece: Piece, header: HeaderNames, *, is_count: bool) -> Iterator[Site]:
     field = piece.field
     if prefix := _length_prefix(field):
         yield Site(piece.name, Lie.COUNT, piece.start, prefix.length, prefix.fmtstr)
@@ -76,9 +77,9 @@ def _sites_of(piece: Piece, *, is_count: bool) -> Iterator[Site]:
         if piece.size:
             yield Site(piece.name, Lie.TERMINATOR, piece.start, piece.size)
     elif number := _underlying_number(field):
-        if piece.name == "id":
+        if piece.name == header.id:
             kind = Lie.ID
-        elif piece.name == "size":
+        elif piece.name == header.size:
             kind = Lie.SIZE
         elif is_count or isinstance(field, CountOf):
             kind = Lie.COUNT

@@ -108,7 +108,9 @@ def requests_of(service: ServiceMessages, layout: Layout) -> st.SearchStrategy[R
     for name, values in known.items():
         ordinary[name] = weighted((1, ordinary.get(name, values)), (2, values))
     names = [name for name in extreme if _is_name(declared[name])]
-    handles = [name for name in extreme if _is_handle(service, name, declared[name])]
+    handles = [
+        name for name in extreme if name != layout._header.id and _is_handle(service, name, declared[name])
+    ]
 
     def requests(changed: str | None) -> st.SearchStrategy[Request]:
         chosen = dict(ordinary)
@@ -216,7 +218,8 @@ def _is_name(field: c.Construct) -> bool:
 
 
 def _is_handle(service: ServiceMessages, name: str, field: c.Construct) -> bool:
-    """Return whether a request's field is an integer that a response also has."""
-    if not isinstance(field, c.FormatField) or field.fmtstr[-1] not in RANGES or name == "id":
+    """Return whether a request's field is an integer that the body of a response also has."""
+    if not isinstance(field, c.FormatField) or field.fmtstr[-1] not in RANGES:
         return False
-    return any(layout.kind is Kind.RESPONSE and name in layout.fields for layout in service.layouts)
+    responses = [layout for layout in service.layouts if layout.kind is Kind.RESPONSE]
+    return any(name in layout.fields and name not in layout._header for layout in responses)

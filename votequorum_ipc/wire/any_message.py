@@ -10,10 +10,10 @@ import construct as c
 
 from .exceptions import BuildError, ParseError
 from .fast_struct import Context
-from .header import CS_OK, RESPONSE_HEADER
+from .fields import unnamed
+from .header import CS_OK, RESPONSE_HEADER, reply_error
 from .message import MessageStruct, read_body, read_header
 
-_FAILED_RESPONSE: Final = c.Struct(*RESPONSE_HEADER, "body" / c.GreedyBytes)
 _RESPONSE_HEADER_SIZE: Final = c.Struct(*RESPONSE_HEADER).sizeof()
 
 
@@ -31,6 +31,14 @@ def with_id(layouts: Sequence[_LayoutT], id_: object) -> list[_LayoutT]:
     """Return the layouts that declare this id, followed by those that accept any id."""
     exact = [layout for layout in layouts if layout.id is not None and layout.id == id_]
     return exact + [layout for layout in layouts if layout.id is None]
+
+
+def _failed_response(definition: MessageStruct) -> c.Struct:
+    """Return the definition of an error response that has the same header, and an opaque body."""
+    id_name, size_name, error_name = definition.header_names
+    names = {"id": id_name, "size": size_name, "error": error_name or "error"}
+    header = [names[field.name] / unnamed(field) if field.name else field for field in RESPONSE_HEADER]
+    return c.Struct(*header, "body" / c.GreedyBytes)
 
 
 class AnyMessage(c.Construct):  # type: ignore[misc]
@@ -67,22 +75,34 @@ class AnyMessage(c.Construct):  # type: ignore[misc]
                 result["_layout"] = layout
                 return result
 
+        definition = candidates[0].construct
         if (
             self._from_server
             and size >= _RESPONSE_HEADER_SIZE
-            and "error" in candidates[0].construct.value_names
+            and definition.header_names.error is not None
+            and reply_error(data) not in (0, CS_OK)
         ):
-            result = _FAILED_RESPONSE.parse(data)
-            if result.error not in (0, CS_OK):
-                result["_layout"] = candidates[0]
-                return result
+            result = _failed_response(definition).parse(data)
+            result["_layout"] = candidates[0]
+            return result
         raise errors[0]
 
     def _build(self, obj: Mapping[str, Any], stream: IO[bytes], context: Context, path: str) -> Any:
-        candidates = [obj["_layout"]] if "_layout" in obj else with_id(self._layouts, obj.get("id"))
-        if not candidates:
-            raise BuildError(f"unknown id {obj.get('id')!r}", f"{path} -> id")
-        definition = candidates[0].construct
+        definition = self._layout_for(obj, path).construct
         if "body" in obj and "body" not in definition.value_names:
-            definition = _FAILED_RESPONSE
+            definition = _failed_response(definition)
         return definition._build(obj, stream, context, path)
+
+    def _layout_for(self, values: Mapping[str, Any], path: str) -> _Layout:
+        if "_layout" in values:
+            layout: _Layout = values["_layout"]
+            return layout
+        # If a body has its own `id`, the header's id has another name.
+        for layout in self._layouts:
+            name = layout.construct.header_names.id
+            if name != "id" and name in values and layout.id in (values[name], None):
+                return layout
+        candidates = with_id(self._layouts, values.get("id"))
+        if not candidates:
+            raise BuildError(f"unknown id {values.get('id')!r}", f"{path} -> id")
+        return candidates[0]

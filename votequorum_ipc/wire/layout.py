@@ -22,6 +22,7 @@ from .exceptions import field_name, reason_of
 from .fast_struct import RUN_ERRORS, PlainRun
 from .fields import fixed_size, unnamed
 from .header import CS_OK, ID_AND_SIZE, REQUEST_HEADER, RESPONSE_HEADER, message_id, reply_error
+from .header_names import with_distinct_header
 from .message import MessageStruct
 from .parts import dump, offset_of, parts, table
 from .records import record_type
@@ -71,6 +72,9 @@ class Layout:
     Like a class, such a layout is pickled by name, and its deep copy is the layout itself. A copy of a parsed
     message therefore has the same `_layout`.
 
+    If the body has its own `id`, `size` or `error`, that name means the body's field, and the header's field
+    is named `header_id`, `header_size` or `header_error`.
+
     Attributes:
         name: The name of the call or event, such as "getinfo".
         kind: Whether the message is a request, a response or an event.
@@ -109,14 +113,16 @@ class Layout:
     fixed_size: int | None = dataclasses.field(init=False)
 
     def __post_init__(self) -> None:
-        subcons = self.construct.subcons
+        from_server = self.kind is not Kind.REQUEST
+        subcons, self._header = with_distinct_header(self.construct.subcons, from_server=from_server)
         self.title = f"{self.name} {self.kind.value}"
         self.defaults = {}
-        if self.id is None:
+        # If the body has an `id` too, a default would hide that the caller meant the other one.
+        if self.id is None and self._header.id == "id":
             self.defaults["id"] = 0
-        if self.kind is not Kind.REQUEST and any(field.name == "error" for field in subcons):
-            self.defaults["error"] = CS_OK
-        self.construct = MessageStruct(self.id, self.defaults, *subcons)
+        if self._header.error is not None:
+            self.defaults[self._header.error] = CS_OK
+        self.construct = MessageStruct(self.id, self.defaults, self._header, *subcons)
         self.fields = self.construct.value_names
         self.least_size = self.construct.min_size
         self.fixed_size = self.least_size if self.construct.is_fixed_size else None
@@ -277,6 +283,8 @@ class Layout:
             if name not in declared:
                 raise TypeError(f"{self} has no field {name!r}; its fields are {self.fields}")
         for name in self.fields:
+            if name == self._header.id:
+                continue  # `MessageStruct` explains why it is needed.
             # Const, Default, Rebuild and the like supply their own values.
             if name not in fields and not declared[name].flagbuildnone:
                 raise TypeError(f"{self} is missing the field {name!r}")
@@ -376,10 +384,10 @@ class ServiceMessages:
     """Declares and collects the messages of a libqb service.
 
     Functions such as `identify` and `strategies.valid` accept this object in place of a service name. The
-    fields can have any type from the `construct` library::
+    fields can have any type from the `construct` library or from `wire.fields`::
 
         shop = ServiceMessages("shop")
-        ORDER = shop.request("order", 1, "item" / PaddedString(16, "utf8"), "amount" / Int32un)
+        ORDER = shop.request("order", 1, "item" / CharArray(16), "amount" / Int32un)
         ORDER_RESPONSE = shop.response("order", 1, "price" / Float64n)
 
     Args:

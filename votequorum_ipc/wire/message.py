@@ -29,6 +29,7 @@ from .fast_struct import (
 )
 from .fields import AS_TUPLES, CountedField, CountOf, fixed_size, unnamed
 from .header import ID_AND_SIZE, REQUEST_HEADER
+from .header_names import HeaderNames, request_header_end
 from .streams import WatchedStream, jumps, may_be_last
 
 _HEADER_SIZE: Final = ID_AND_SIZE.size
@@ -55,19 +56,12 @@ def read_body(stream: IO[bytes], size: int, max_size: int | None, path: str) -> 
     return body
 
 
-def _body_of(subcons: Sequence[c.Construct]) -> Sequence[c.Construct]:
-    """Return the fields after the request header."""
-    if subcons[: len(REQUEST_HEADER)] == REQUEST_HEADER:
-        return subcons[len(REQUEST_HEADER) :]
-    offsets = {}
-    offset = 0
-    for index, field in enumerate(subcons):
-        if field.name:
-            offsets[field.name] = offset
-        offset += fixed_size(field) or 0
-        if offset == _HEADER_SIZE and offsets == {"id": 0, "size": 8}:
-            return subcons[index + 1 :]
-    raise TypeError("a message must start with the fields of REQUEST_HEADER")
+def _forget(step: c.Construct, context: Context) -> None:
+    """Remove the names of a step that `StopIf` has skipped. They may still hold the header's values."""
+    names = step.names if isinstance(step, PlainRun) else [step.name]
+    for name in names:
+        if name in context:
+            del context[name]
 
 
 class MessageStruct(FastStruct):
@@ -81,7 +75,10 @@ class MessageStruct(FastStruct):
     ordinary value. If a field reads the header before the size is known, as a `Checksum` may, the message is
     built a second time with the right size.
 
+    `subcons` and `header_names` must come from `with_distinct_header`.
+
     Attributes:
+        header_names: The names of the header's `id`, `size` and `error` among the fields.
         value_names: The names of all fields except `size`, the count fields and a constant `id`.
         min_size: The combined size of the fixed-size fields.
         max_size: The size when every list is at its limit, or None if there is no known limit.
@@ -91,17 +88,26 @@ class MessageStruct(FastStruct):
             stream and a context.
     """
 
-    def __init__(self, id_: int | None, defaults: Mapping[str, Any], *subcons: c.Construct) -> None:
+    # Pickles from 0.3.0 and earlier lack these attributes.
+    header_names = HeaderNames("id", "size", None)
+    _header: Sequence[c.Construct] = REQUEST_HEADER
+
+    def __init__(
+        self, id_: int | None, defaults: Mapping[str, Any], header_names: HeaderNames, *subcons: c.Construct
+    ) -> None:
         super().__init__(*subcons)
+        self.header_names = header_names
         self._id = id_
         self._defaults = defaults
-        body = _body_of(subcons)
+        header_end = request_header_end(subcons)
+        self._header = subcons[:header_end]
+        body = subcons[header_end:]
         self._body_steps = group_plain_fields(body)
         user_fields = [step for step in self._body_steps if runs_user_code(step)]
         self._needs_container = bool(user_fields)
         self._jumps = any(map(jumps, user_fields))
 
-        self.value_names: list[str] = ["id"] if id_ is None else []
+        self.value_names: list[str] = [header_names.id] if id_ is None else []
         for field in body:
             if field.name and not isinstance(unnamed(field), CountOf):
                 self.value_names.append(field.name)
@@ -219,14 +225,17 @@ class MessageStruct(FastStruct):
         return {"_subcons": self._subcons}
 
     def _parse_body(self, message: io.BytesIO, id_: int, size: int, context: Context, path: str) -> None:
-        context["id"] = id_
-        context["size"] = size
+        context["id"] = context[self.header_names.id] = id_
+        context["size"] = context[self.header_names.size] = size
         message.seek(_HEADER_SIZE)
+        steps = iter(self._body_steps)
         try:
-            parse_fields(self._body_steps, message, context, path)
+            parse_fields(steps, message, context, path)
         except c.ConstructError:
             self._check_counts(size, context, path)
             raise
+        for skipped in steps:
+            _forget(skipped, context)
         if message.tell() != size and not self._jumps:
             self._check_counts(size, context, path)
             raise ParseError(
@@ -259,33 +268,38 @@ class MessageStruct(FastStruct):
         context = self._context(parent, message, parsing=False)
         context.update(self._defaults)
         context.update(values.items())
-        if context.get("id") is None:
-            context["id"] = self._id or 0
-        size_is_given = context.get("size") is not None
+        id_name, size_name, _ = self.header_names
+        if context.get(id_name) is None:
+            if self._id is None and id_name != "id":
+                reason = f"both the header and the body have an 'id'; pass the header's as {id_name!r}"
+                raise BuildError(reason, f"{path} -> {id_name}")
+            context[id_name] = self._id or 0
+        size_is_given = context.get(size_name) is not None
         if not size_is_given:
             # If we don't know the size yet, leave it as None. A field that depends on the size then raises an
             # error instead of using a wrong value.
-            context["size"] = self._usual_size
-        self._build_header(context["id"], context["size"], message, path)
+            context[size_name] = self._usual_size
+        self._build_header(context[id_name], context[size_name], message, path)
         build_fields(self._body_steps, message, context, path)
 
         size = message.seek(0, io.SEEK_END)
-        if not size_is_given and size != context["size"]:
-            if context["size"] is not None or getattr(message, "header_was_read", False):
+        if not size_is_given and size != context[size_name]:
+            if context[size_name] is not None or getattr(message, "header_was_read", False):
                 return self._rebuild(values, size, parent, path)
-            context["size"] = size
+            context[size_name] = size
             message.seek(0)
-            self._build_header(context["id"], size, message, path)
+            self._build_header(context[id_name], size, message, path)
         return message.getvalue(), context
 
     def _rebuild(
         self, values: Mapping[str, Any], size: int, parent: Context | None, path: str
     ) -> tuple[bytes, Context]:
         """Build a message again, because its fields may have seen a wrong size."""
-        data, context = self._build_message({**values, "size": size}, parent, path)
+        size_name = self.header_names.size
+        data, context = self._build_message({**values, size_name: size}, parent, path)
         if len(data) != size:
             raise BuildError(
-                "the length of the message depends on this field; pass a value", f"{path} -> size"
+                "the length of the message depends on this field; pass a value", f"{path} -> {size_name}"
             )
         return data, context
 
@@ -296,4 +310,5 @@ class MessageStruct(FastStruct):
             message.write(ID_AND_SIZE.pack(id_, size))
         except RUN_ERRORS:
             # Let construct report which field is wrong.
-            build_fields(REQUEST_HEADER, message, {"id": id_, "size": size}, path)
+            values = {self.header_names.id: id_, self.header_names.size: size}
+            build_fields(self._header, message, values, path)

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import functools
+import operator
 import re
 from collections import namedtuple
 from typing import Any
+
+from .header_names import PREFIX
 
 
 @functools.cache
@@ -17,6 +20,14 @@ def record_type(title: str, fields: tuple[str, ...]) -> Any:
     """
     name = re.sub(r"\W|^(?=\d)", "_", title)
     record = namedtuple(name, fields, rename=True)  # type: ignore[misc]
+    for index, field in enumerate(fields):
+        getter = property(operator.itemgetter(index))
+        if not hasattr(record, field):
+            # `namedtuple` has renamed a field such as "from" or "_reserved".
+            setattr(record, field, getter)
+        elif PREFIX + field in fields:
+            # The former name of a body field that has the name of a header field.
+            setattr(record, f"_{index}", getter)
 
     def reduce(self: tuple[Any, ...]) -> tuple[Any, ...]:
         return _restore, (title, fields, tuple(self))

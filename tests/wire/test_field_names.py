@@ -1,0 +1,166 @@
+"""A body means the same as a plain `construct.Struct`, whatever the names of its fields."""
+
+import copy
+import dataclasses
+import pickle
+import struct
+
+import construct as c
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from votequorum_ipc import InvalidParam, wire
+from votequorum_ipc.dissect import describe
+from votequorum_ipc.wire.fields import BytesOf, CountOf
+
+HEADER_NAMES = ["id", "size", "error"]
+OTHER_NAMES = ["header", "header_size", "type", "name", "count", "index", "data", "items", "values", "self"]
+OTHER_NAMES += ["from", "class", "_reserved"]
+
+NUMBERS = st.integers(0, 2**16 - 1)
+TEXT = st.text("ab", max_size=3)
+TYPES = [
+    (c.Int32un, NUMBERS),
+    (c.Int64sn, NUMBERS),
+    (c.Int16ub, NUMBERS),
+    (c.Bytes(2), st.binary(min_size=2, max_size=2)),
+    (c.Enum(c.Int32un, one=1, two=2), st.sampled_from(["one", "two"])),
+    (c.CString("utf8"), TEXT),
+    (c.Struct("id" / c.Int8un, "size" / c.Int8un), st.just({"id": 3, "size": 4})),
+    (c.Default(c.Int32un, 77), st.none()),
+    (c.Const(78, c.Int32un), st.none()),
+]
+
+
+@st.composite
+def bodies(draw):
+    """Generate fields, their equivalent in plain construct, and values. Omitted values are computed."""
+    names = draw(st.lists(st.sampled_from(HEADER_NAMES * 5 + OTHER_NAMES), max_size=5, unique=True))
+    fields, reference, values = [], [], {}
+    while names:
+        name = names.pop()
+        if names and draw(st.booleans()):
+            blob = names.pop()
+            values[blob] = draw(st.binary(max_size=4))
+            plain = [name / c.Rebuild(c.Int32un, c.len_(c.this[blob])), blob / c.Bytes(c.this[name])]
+            ours = [name / CountOf(c.Int32un, blob), blob / BytesOf(name, most=4)]
+            reference += plain
+            fields += draw(st.sampled_from([plain, ours]))
+            continue
+        field, strategy = draw(st.sampled_from(TYPES))
+        fields.append(name / field)
+        reference.append(name / field)
+        value = draw(strategy)
+        if value is not None:
+            values[name] = value
+    return fields, c.Struct(*reference), values
+
+
+@given(bodies(), st.sampled_from(["request", "response", "event"]), st.sampled_from([9, None]))
+@settings(max_examples=400, deadline=None)
+def test_body_matches_plain_struct(sample, kind, id_):
+    fields, reference, values = sample
+    service = wire.ServiceMessages("names")
+    layout = getattr(service, kind)("message", id_, *fields)
+    body = reference.build(values)
+    if kind == "request":
+        raw = struct.pack("=i4xi4x", 9, 16 + len(body)) + body
+    else:
+        raw = struct.pack("=i4xi4xi4x", 9, 24 + len(body), 1) + body
+    names = [field.name for field in fields]
+    if id_ is None:
+        values = values | {"header_id" if "id" in names else "id": 9}
+
+    assert layout.encode(**values) == layout.construct.build(values) == raw
+    assert dataclasses.replace(layout).encode(**values) == raw
+    expected = reference.parse(body)
+    decoded = layout.decode(raw)
+    parsed = layout.construct.parse(raw)
+    for name in names:
+        assert parsed[name] == expected[name]
+        if name in layout.fields:
+            assert getattr(decoded, name) == expected[name]
+    assert layout.encode(**dict(zip(layout.fields, decoded, strict=True))) == raw
+    assert layout.construct.build(parsed) == raw
+    any_message = service.from_client if kind == "request" else service.from_server
+    assert any_message.build(any_message.parse(raw)) == raw
+    assert layout.dump(raw).startswith("0000  09")
+
+
+@pytest.fixture
+def files():
+    return wire.ServiceMessages("files")
+
+
+def test_header_fields_have_prefixed_names(files):
+    layout = files.response("stat", 1, "id" / c.Int8un, "size" / c.Int8un, "error" / c.Int8un)
+    raw = layout.encode(header_id=2, header_size=3, header_error=4, id=5, size=6, error=7)
+    assert raw == struct.pack("=i4xi4xi4xBBB", 2, 3, 4, 5, 6, 7)
+    assert [layout.offset(name) for name in ("header_size", "size", "header_error", "error")] == [
+        8,
+        25,
+        16,
+        26,
+    ]
+
+
+def test_ambiguous_id_is_refused(files):
+    layout = files.request("open", None, "id" / c.Int32un)
+    for encode in (lambda: layout.encode(id=5), lambda: layout.construct.build({"id": 5})):
+        with pytest.raises(InvalidParam, match="have an 'id'; pass the header's as 'header_id'"):
+            encode()
+
+
+def test_body_error_has_no_default(files):
+    with pytest.raises(TypeError, match="missing the field 'error'"):
+        files.response("open", 1, "error" / c.Int32sn).encode()
+
+
+def test_body_error_keeps_its_position(files):
+    layout = files.response("open", 1, "error" / c.Int32sn)
+    raw = struct.pack("=i4xi4xi4xi", 1, 28, 1, -2)
+    decoded = layout.decode(raw)
+    assert decoded == pickle.loads(pickle.dumps(decoded)) == (1, -2)
+    assert (decoded.header_error, decoded.error, decoded._1) == (1, -2, -2)
+    assert describe(layout, raw) == "OK, error -2"
+
+
+def test_earlier_field_reads_the_header(files):
+    layout = files.response("open", 1, "fd" / c.If(c.this.error == 1, c.Int8un), "error" / c.CString("utf8"))
+    raw = struct.pack("=i4xi4xi4xB", 1, 27, 1, 3) + b"a\0"
+    assert layout.decode(raw) == (1, 3, "a")
+    assert "fd = 3" in layout.dump(raw)
+
+
+def test_skipped_field_is_not_taken_from_header(files):
+    layout = files.request("open", 1, c.StopIf(True), "size" / c.Int32un)
+    assert layout.decode(struct.pack("=i4xi4x", 1, 16)).size is None
+
+
+def test_checksum_sees_header_size(files):
+    checksum = c.Checksum(c.Int8un, sum, lambda this: this._io.getvalue()[:16])
+    layout = files.request("write", 1, "size" / c.CString("utf8"), "sum" / checksum)
+    assert layout.encode(size="a") == struct.pack("=i4xi4x", 1, 19) + b"a\0" + bytes([1 + 19])
+
+
+def test_header_id_selects_the_layout(files):
+    files.request("close", 2)
+    layout = files.request("open", 1, "id" / c.Int32un)
+    assert files.from_client.build({"header_id": 1, "id": 2}) == layout.encode(id=2)
+
+
+def test_failed_response_has_same_header_names(files):
+    files.response("open", 1, "error" / c.Int32sn)
+    raw = struct.pack("=i4xi4xi4x", 1, 24, 7)
+    parsed = files.from_server.parse(raw)
+    assert parsed == {"id": 1, "size": 24, "header_error": 7, "body": b""}
+    assert files.from_server.build(parsed) == raw
+
+
+@pytest.mark.parametrize("clone", [copy.deepcopy, lambda value: pickle.loads(pickle.dumps(value))])
+def test_renamed_header_can_be_copied(files, clone):
+    layout = files.response("stat", 1, "size" / c.Int32un, "error" / c.Int32sn)
+    raw = layout.encode(size=5, error=6)
+    assert clone(layout.construct).build({"size": 5, "error": 6}) == raw
+    assert clone(dataclasses.replace(layout)).decode(raw) == (1, 5, 6)

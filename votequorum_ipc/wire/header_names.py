@@ -1,0 +1,92 @@
+"""Keeps the header's fields apart from body fields that have the same names.
+
+In C, the header is a member of the message, so `header.size` and `size` are different fields. Our messages
+are flat. If the body uses one of the header's names, the body keeps it, and the header's field gets the
+prefix "header_".
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Sequence
+from typing import Any, Final, NamedTuple
+
+import construct as c
+
+from .fields import fixed_size, unnamed
+from .header import ID_AND_SIZE, REQUEST_HEADER
+
+PREFIX: Final = "header_"
+
+
+class HeaderNames(NamedTuple):
+    """The names that the header's fields have in one message."""
+
+    id: str
+    size: str
+    error: str | None
+    """None if the header has no `error`."""
+
+
+class _RenamedHeaderField(c.Renamed):  # type: ignore[misc]
+    """A header field whose usual name belongs to a body field.
+
+    An expression such as `this.size` can't mean a field that has yet to be parsed. Until the body's field is
+    reached, the usual name therefore still refers to the header.
+    """
+
+    def __init__(self, original: c.Construct, name: str) -> None:
+        super().__init__(unnamed(original), name, newparsed=functools.partial(_store, original.name))
+        self.original = original
+
+
+def _store(name: str, value: Any, context: dict[str, Any]) -> None:
+    context[name] = value
+
+
+def request_header_end(fields: Sequence[c.Construct]) -> int:
+    """Return the index of the first field after the request header.
+
+    Raises:
+        TypeError: If the fields don't start with a request header.
+    """
+    if tuple(fields[: len(REQUEST_HEADER)]) == REQUEST_HEADER:
+        return len(REQUEST_HEADER)
+    offsets = {}
+    offset = 0
+    for index, field in enumerate(map(_original, fields)):
+        if field.name:
+            offsets[field.name] = offset
+        offset += fixed_size(field) or 0
+        if offset == ID_AND_SIZE.size and offsets == {"id": 0, "size": 8}:
+            return index + 1
+    raise TypeError("a message must start with the fields of REQUEST_HEADER")
+
+
+def with_distinct_header(
+    fields: Sequence[c.Construct], *, from_server: bool
+) -> tuple[list[c.Construct], HeaderNames]:
+    """Rename the header fields whose names the body uses. Return all fields, and the header's names."""
+    fields = [_original(field) for field in fields]
+    end = request_header_end(fields)
+    if from_server and end < len(fields) and fields[end].name == "error":
+        end += 1
+    body_names = {field.name for field in fields[end:]}
+
+    names = {}
+    for index, field in enumerate(fields[:end]):
+        if not field.name:
+            continue
+        name = field.name
+        while name in body_names:
+            name = PREFIX + name
+        names[field.name] = name
+        if name != field.name:
+            fields[index] = _RenamedHeaderField(field, name)
+    return fields, HeaderNames(names["id"], names["size"], names.get("error"))
+
+
+def _original(field: c.Construct) -> c.Construct:
+    if isinstance(field, _RenamedHeaderField):
+        return field.original
+    return field
