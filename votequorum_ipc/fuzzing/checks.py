@@ -236,6 +236,8 @@ def check_client(
         RuntimeError: If the client never connected, which means that nothing was tested.
         OSError: If the address is already in use.
         ValueError: If `idle_timeout` is not positive.
+        TypeError: If the server had to send a message for which it has no valid values. See
+            `strategies.register_strategy`.
     """
     __tracebackhide__ = True
     if idle_timeout is not None and not idle_timeout > 0:

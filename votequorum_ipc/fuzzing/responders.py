@@ -11,12 +11,12 @@ import construct as c
 from ..errors import MessageError
 from ..strategies.actions import Changes
 from ..strategies.c_libraries import OPAQUE_FIELDS
-from ..strategies.plausible import NoPlausibleValue, plausible_fields
 from ..strategies.services import is_built_in
 from ..strategies.values import named_fields
-from ..wire import Kind, Layout, ServiceMessages, identify
+from ..wire import Kind, Layout, ServiceMessages, identify, message_id
 from ..wire.layout import CS_OK, RESPONSE_HEADER
 from ..wire.setup import REFUSAL
+from .healthy import NoValidMessage, healthy_fields
 from .outgoing import Outgoing, encode
 
 BARE_RESPONSE: Final = REFUSAL.encode(error=CS_OK)
@@ -47,6 +47,8 @@ class Responder:
         self._service = service
         self._plausible = plausible
         self._request_fields: dict[str, Any] = {}
+        self._serial_number = 0
+        """The header's id in the latest request whose id is not its type."""
         self._latest_events: dict[Layout, Outgoing] = {}
 
     def close(self) -> None:
@@ -68,48 +70,82 @@ class Responder:
     def respond(
         self, data: bytes, request: Layout | None, expected: Layout | None, changes: Changes
     ) -> list[Outgoing]:
-        """Return the responses to a request, with the changes applied."""
+        """Return the responses to a request, with the changes applied.
+
+        Raises:
+            NoValidMessage: If the response should have plausible values, but we can't find valid ones.
+        """
         self._remember(data, request)
         if request is not None and not request.is_answered:
             return []
         if expected is None:
             return [Outgoing(self._service, None, BARE_RESPONSE)]
         hints = self._service.fuzz_hints
-        response = None
         if self._plausible and expected not in hints.default_errors:
-            response = self._invent(expected, {}, {})
-        if response is None:
-            error = hints.default_errors.get(expected, hints.success_code if self._plausible else CS_OK)
-            data = zeros(expected, error, self._request_fields.get("id", 0))
-            response = Outgoing(self._service, expected, data)
+            response = self._healthy_response(expected)
+        else:
+            response = self._zeros(expected, hints.default_errors.get(expected, CS_OK))
         return [response.changed(changes)]
 
     def invent_event(self, message: str, changes: Changes) -> Outgoing | None:
-        """Return an event for an `Emit`, or None if the client isn't ready for it yet."""
+        """Return an event for an `Emit`, or None if the client isn't ready for it yet.
+
+        Raises:
+            NoValidMessage: If we can't find valid values for the event.
+        """
         layout = next(layout for layout in self._service.layouts if str(layout) == message)
         if is_built_in(self._service):
             opaque = OPAQUE_FIELDS.intersection(layout.fields)
             if not opaque <= self._request_fields.keys():
                 return None
         latest = self._latest_events.get(layout)
-        return self._invent(layout, latest.fields() if latest else {}, changes)
+        template = latest.fields() if latest else {}
+        values = {name: value for name, value in changes.items() if isinstance(name, str)}
+        return encode(self._service, layout, self._healthy_fields(layout, template | values), changes)
 
     def _remember(self, data: bytes, request: Layout | None) -> None:
         if request is not None:
+            if request.id is None:
+                self._serial_number = message_id(data)
             with contextlib.suppress(MessageError):
                 self._request_fields.update(zip(request.fields, request.decode(data), strict=True))
 
-    def _invent(self, layout: Layout, template: dict[str, Any], changes: Changes) -> Outgoing | None:
-        """Encode a message from a template, the fields of earlier requests, and plausible values."""
-        known = {"error": self._service.fuzz_hints.success_code}
-        for name, field in named_fields(layout).items():
-            if name in self._request_fields and _accepts(field, self._request_fields[name]):
-                known[name] = self._request_fields[name]
+    def _zeros(self, layout: Layout, error: int) -> Outgoing:
+        return Outgoing(self._service, layout, zeros(layout, error, self._serial_number))
+
+    def _healthy_response(self, layout: Layout) -> Outgoing:
         try:
-            fields = plausible_fields(layout, known | template | changes)
-        except NoPlausibleValue:
-            return None
-        return encode(self._service, layout, fields, changes)
+            fields = self._healthy_fields(layout, {})
+        except NoValidMessage:
+            # Zeros are valid for many fields that have no strategy, such as an `If` that they turn off.
+            response = self._zeros(layout, self._service.fuzz_hints.success_code)
+            if not _can_decode(layout, response.data):
+                raise
+            return response
+        return Outgoing(self._service, layout, layout.encode(**fields), fields)
+
+    def _healthy_fields(self, layout: Layout, template: dict[str, Any]) -> dict[str, Any]:
+        """Return valid fields, with the values of the template and of earlier requests where possible."""
+        header = {}
+        if layout.id is None:
+            header[layout._header.id] = self._serial_number
+        if layout._header.error is not None:
+            header[layout._header.error] = self._service.fuzz_hints.success_code
+        repeated = {}
+        for name, field in named_fields(layout).items():
+            if name in header or name not in self._request_fields:
+                continue
+            if _accepts(field, self._request_fields[name]):
+                repeated[name] = self._request_fields[name]
+        return healthy_fields(layout, header, repeated | template)
+
+
+def _can_decode(layout: Layout, data: bytes) -> bool:
+    try:
+        layout.decode(data)
+    except MessageError:
+        return False
+    return True
 
 
 def _accepts(field: c.Construct, value: Any) -> bool:

@@ -19,6 +19,7 @@ from ..addresses import KNOWN_SERVICES, locate
 from ..strategies import ServerScript
 from ..strategies.services import Services, resolve_services
 from ..wire import ServiceMessages
+from .healthy import NoValidMessage
 from .scripted import IDLE_TIMEOUT as IDLE_TIMEOUT
 from .scripted import ScriptedServer as ScriptedServer
 from .scripted import Session
@@ -35,6 +36,12 @@ class RunningServer:
     idle_timeout: float
     connections: int = 0
     """The number of connections accepted so far."""
+    error: NoValidMessage | None = None
+    """Why the server has closed a connection instead of sending a message."""
+
+    def raise_error(self) -> None:
+        if self.error is not None:
+            raise self.error
 
 
 @contextlib.contextmanager
@@ -59,6 +66,8 @@ def hostile_server(
 
     Raises:
         OSError: If corosync or another server is already listening at the address.
+        TypeError: When the block exits, if the server had to send a message for which it has no valid values.
+            See `strategies.register_strategy`.
     """
     with running_server(script, address, services) as server:
         yield server.address
@@ -84,6 +93,7 @@ def running_server(
         stack.enter_context(stop_receiver)
         thread = stack.enter_context(concurrent.futures.ThreadPoolExecutor(1, "hostile-server"))
         finished = thread.submit(trio.run, _serve, server, script, listeners, stop_receiver)
+        stack.callback(server.raise_error)
         stack.callback(finished.result)
         stack.callback(stop_sender.close)
         yield server
@@ -118,13 +128,20 @@ async def _serve(
 ) -> None:
     """Serve all clients until the other end of the `stop` socket is closed."""
 
+    async def serve(connection: ScriptedServer) -> None:
+        try:
+            await connection.serve()
+        except NoValidMessage as error:
+            # Keep serving, so that a client that reconnects doesn't hang.
+            server.error = error
+
     async def accept(service: ServiceMessages, listener: socket.socket) -> None:
         while True:
             await trio.lowlevel.wait_readable(listener)
             client, _ = listener.accept()
             server.connections += 1
             connection = ScriptedServer(script, service, client, server.idle_timeout, server.session)
-            nursery.start_soon(connection.serve)
+            nursery.start_soon(serve, connection)
 
     async with trio.open_nursery() as nursery:
         for service, listener in listeners.items():
