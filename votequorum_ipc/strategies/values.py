@@ -102,9 +102,9 @@ def fields_with(
     layout: Layout, chosen: Mapping[str, st.SearchStrategy[Any]], max_items: int = MAX_ITEMS
 ) -> st.SearchStrategy[dict[str, Any]]:
     """Like `fields_of`, but take the strategies as a mapping, so that a field can be named "layout"."""
-    chosen = dict(chosen)
+    chosen = {name: _prepared(strategy) for name, strategy in chosen.items()}
     if layout in _registered:
-        return _overridden(_registered[layout], st.fixed_dictionaries(chosen))
+        return _overridden(_prepared(_registered[layout]), st.fixed_dictionaries(chosen))
     fields = named_fields(layout)
     for name, default in layout.defaults.items():
         if name not in chosen:
@@ -215,7 +215,7 @@ def _values(field: c.Construct, path: str, max_items: int) -> st.SearchStrategy[
     field = unnamed(field)
     for key in (field, *type(field).__mro__):
         if key in _registered:
-            return _registered[key]
+            return _prepared(_registered[key])
 
     for derive in (_numbers, _enumerations, _strings):
         strategy = derive(field)
@@ -470,11 +470,26 @@ def _byte_strings(
     return (pattern * (size // len(pattern) + 1))[:size]
 
 
-@st.composite
-def _encodable_text(draw: st.DrawFn, encoding: str, max_bytes: int) -> str:
-    size = draw(lengths(max_bytes))
+def _prepared(strategy: st.SearchStrategy[Any]) -> st.SearchStrategy[Any]:
+    """Initialize a strategy now, because hypothesis doesn't look inside `composite` before the first draw.
+
+    In a new project, a strategy for text takes seconds to build its Unicode tables. During a draw, that would
+    fail the `too_slow` health check.
+    """
+    strategy.validate()
+    return strategy
+
+
+def _encodable_text(encoding: str, max_bytes: int) -> st.SearchStrategy[str]:
     characters = st.characters(codec=encoding, exclude_characters="\0")
-    pattern = draw(st.sampled_from(["a", "a", "9", "%s%n"]) | st.text(characters, min_size=1, max_size=8))
+    patterns = st.sampled_from(["a", "a", "9", "%s%n"]) | st.text(characters, min_size=1, max_size=8)
+    return _repeated_text(_prepared(patterns), encoding, max_bytes)
+
+
+@st.composite
+def _repeated_text(draw: st.DrawFn, patterns: st.SearchStrategy[str], encoding: str, max_bytes: int) -> str:
+    size = draw(lengths(max_bytes))
+    pattern = draw(patterns)
     return (pattern * size).encode(encoding)[:size].decode(encoding, "ignore")
 
 
