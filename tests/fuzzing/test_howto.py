@@ -105,6 +105,15 @@ def test_custom_service_guide_is_accurate(shop, capsys):
     exec(block(SERVICE_PAGE, "register_strategy(CURRENCY"), {})
 
 
+@pytest.mark.parametrize("old_bytes", [b"xandra", b"\xff\x7f"])
+def test_guide_reads_strings_as_c_does(old_bytes):
+    names = {}
+    exec(block(SERVICE_PAGE, 'ServiceMessages("shop")'), names)
+    order = names["ORDER"].encode(customer="Bo", delivery="pickup", items=[])
+    order = order.replace(b"Bo\0" + bytes(len(old_bytes)), b"Bo\0" + old_bytes)
+    assert names["ORDER"].decode(order).customer == "Bo"
+
+
 @pytest.mark.thorough
 @pytest.mark.filterwarnings("ignore:Generating overly large repr")  # The first failing case can be very long.
 def test_bug_in_example_service_is_found(shop):
