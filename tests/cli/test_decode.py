@@ -1,10 +1,12 @@
 """`votequorum-ipc decode`."""
 
 import re
+import shutil
 
 import pytest
 from click.testing import CliRunner
 
+from harness.skipping import skip_unavailable
 from tests import ROOT
 from votequorum_ipc.cli.app import app
 from votequorum_ipc.wire import cmap, votequorum
@@ -84,3 +86,32 @@ def test_bad_arguments_or_input_are_rejected(words, code, message):
     result = decode("hello\n", *words)
     assert result.exit_code == code
     assert message in result.output
+
+
+def test_unknown_service_is_named():
+    escaped = "".join(f"\\x{byte:02x}" for byte in SETEXPECTED)
+    result = decode(
+        'connect(4, {sa_family=AF_UNIX, sun_path=@"/dev/shm/qb-1-2-3-aB4cD5/qb-shop-request"}, 110) = 0\n'
+        f'sendto(4, "{escaped}", 24, 0, NULL, 0) = 24\n'
+    )
+    assert (result.output, result.exit_code) == ("message of the unknown service 'shop': id 1, 24 bytes\n", 1)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("words", [[], ["votequorum"]])
+def test_strace_recipe_decodes_quorumtool(socket_daemon, words):
+    if shutil.which("strace") is None:
+        skip_unavailable("strace is not installed")
+    page = (ROOT / "docs" / "howto" / "frames.md").read_text()
+    recipe = re.search(r"^(strace .*) \| votequorum-ipc decode$", page, re.MULTILINE)[1]
+    output = socket_daemon.run(["sh", "-c", recipe.replace("COMMAND", "corosync-quorumtool -s")]).stdout
+
+    result = decode(output, *words)
+    assert result.exit_code == 0
+    messages = [heading.split(": ")[1] for heading in headings(result)]
+    requests = [message for message in messages if message.endswith(" request")]
+    assert len(requests) == output.count("writev(") + output.count("sendto(")
+    assert {"votequorum getinfo request", "quorum gettype request", "cmap get request"} <= set(requests)
+    assert {
+        request.replace(" request", " response") for request in requests if "track" not in request
+    } <= set(messages)

@@ -186,7 +186,7 @@ def test_strace_output_is_parsed():
 [pid 7] recvfrom(3, 0x55a67ebb7320, 8193, 0, NULL, NULL) = -1 EAGAIN (Resource temporarily unavailable)
 [pid 7] <... recvmsg resumed>{{msg_name={address}, msg_iov=[{{iov_base="{escaped(bytes(24))}"}}]}}, 0) = 24
 """
-    assert pasted(text) == [(2, REQUEST, False), (6, bytes(24), True)]
+    assert pasted(text) == [(2, REQUEST, False, None), (6, bytes(24), True, None)]
 
 
 @pytest.mark.parametrize(

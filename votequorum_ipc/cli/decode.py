@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 import click
 
 from ..addresses import KNOWN_SERVICES
-from ..dissect import describe
+from ..dissect import describe, describe_opaque
 from ..dissect.extracted import MAX_BYTES, Pasted
 from ..dissect.pasted import pasted
 from ..errors import MessageError
@@ -36,7 +36,8 @@ def command(arguments: tuple[str, ...]) -> None:
     gdb or `strace -xx`.
 
     SERVICE is votequorum, quorum, cmap, cfg or cpg. If you omit SERVICE, each message is tried against all
-    services, and every valid interpretation is shown.
+    services, and every valid interpretation is shown. If strace's output shows the service of a message, that
+    service is used instead.
 
     Exit status: 0 if all messages were decoded, 1 otherwise.
     """
@@ -121,8 +122,13 @@ def _explain_all(services: Sequence[str], sequences: Sequence[Pasted]) -> Iterat
                 location += f"line {sequence.line}: "
             if offset:
                 location += f"at {offset:#x}: "
+            if sequence.service is not None and sequence.service not in KNOWN_SERVICES:
+                text = f"message of the unknown service {sequence.service!r}: {describe_opaque(message)}"
+                yield _Explanation(location + text, is_valid=False)
+                continue
+            candidates = services if sequence.service is None else [sequence.service]
             try:
-                for text in _interpretations(services, message, sequence.from_server):
+                for text in _interpretations(candidates, message, sequence.from_server):
                     yield _Explanation(location + text, is_valid=True)
             except MessageError as error:
                 text = f"invalid message of {len(message)} bytes: {printable(str(error))}"

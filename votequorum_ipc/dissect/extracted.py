@@ -24,6 +24,8 @@ class Pasted(NamedTuple):
     data: bytes
     from_server: bool | None = None
     """Whether the server sent the bytes, or None if the text does not show the direction."""
+    service: str | None = None
+    """The service that sent or received the bytes, or None if the text does not show it."""
 
 
 class RepeatBudget:

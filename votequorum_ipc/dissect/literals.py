@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 import sys
 from collections.abc import Iterator
 from typing import Final
 
+from ..errors import MessageError
 from .extracted import GDB_TRUNCATED, Pasted, RepeatBudget, iter_lines, line_error
+from .strace import OTHER, Sockets, Transfer, without_socket_details
 
 _MIN_MESSAGE_SIZE: Final = 16
 """The size of a request header. We skip shorter strings, such as libqb's one-byte notifications."""
@@ -28,7 +31,7 @@ _WRAPPED_LINE_END: Final = re.compile(
 _JOINED: Final = "\0"
 """Marks where we joined two wrapped lines, so that we can still report the original line numbers."""
 
-_SYSCALL: Final = re.compile(r"\b(send|recv)\w*(?:\(| resumed>)")
+_ADDRESS_START: Final = re.compile(r'sun_path=@?(")')
 _SYSCALL_DATA_START: Final = re.compile(
     r"""(?:\(\d[^"',]{0,500}, |resumed>|iov_base=)(["'])""", re.IGNORECASE
 )
@@ -47,27 +50,46 @@ _GDB_REPEATS: Final = re.compile(r" <repeats (\d{1,10}) times>")
 def parse_literals(text: str) -> Iterator[Pasted]:
     """For each line that contains string literals, yield the bytes that those literals encode."""
     budget = RepeatBudget()
+    sockets = Sockets()
     number = 1
     for joined_line in iter_lines(_WRAPPED_LINE_END.sub(rf"\1{_JOINED}", text)):
-        line = joined_line.replace(_JOINED, "")
+        line = without_socket_details(joined_line.replace(_JOINED, ""))
+        transfer = sockets.read(line, _socket_address(line, number))
         if '"' in line or "'" in line:
-            found = _parse_line(line, number, budget)
+            found = _parse_line(line, number, budget, transfer)
             # Skip MSG_PEEK calls, because a later call reads the same data again.
             if len(found.data) >= _MIN_MESSAGE_SIZE and "MSG_PEEK" not in line:
                 yield found
         number += 1 + joined_line.count(_JOINED)
 
 
-def _parse_line(line: str, number: int, budget: RepeatBudget) -> Pasted:
+def _socket_address(line: str, number: int) -> bytes:
+    # A truncated address doesn't damage any message.
+    with contextlib.suppress(MessageError):
+        return _concatenate(line, _ADDRESS_START, number)
+    return b""
+
+
+def _parse_line(line: str, number: int, budget: RepeatBudget, transfer: Transfer | None) -> Pasted:
     gdb_value = _GDB_STRING_START.match(line)
     if gdb_value:
         return Pasted(number, _parse_gdb_string(line, gdb_value.end(), number, budget))
-    syscall = _SYSCALL.search(line)
-    if syscall:
-        return Pasted(
-            number, _concatenate(line, _SYSCALL_DATA_START, number), from_server=syscall[1] == "recv"
-        )
+    if transfer is not None:
+        return _parse_transfer(line, number, transfer)
     return Pasted(number, _concatenate(line, _LITERAL_START, number))
+
+
+def _parse_transfer(line: str, number: int, transfer: Transfer) -> Pasted:
+    data = _concatenate(line, _SYSCALL_DATA_START, number)
+    # Programs also talk to syslog and name services, and some print their output with writev().
+    is_doubtful = transfer.service == OTHER or (transfer.service is None and transfer.syscall == "writev")
+    if is_doubtful and _declared_size(data) != len(data):
+        data = b""
+    return Pasted(number, data, transfer.syscall.startswith("recv"), transfer.service or None)
+
+
+def _declared_size(data: bytes | bytearray) -> int:
+    return int.from_bytes(data[_SIZE_FIELD], sys.byteorder)
 
 
 def _concatenate(line: str, start_pattern: re.Pattern[str], number: int) -> bytes:
@@ -112,6 +134,6 @@ def _parse_gdb_string(line: str, position: int, number: int, budget: RepeatBudge
             raise line_error(number, GDB_TRUNCATED)
         position += len(", ")
     # gdb omits the last byte of the array if it is NUL.
-    if int.from_bytes(data[_SIZE_FIELD], sys.byteorder) == len(data) + 1:
+    if _declared_size(data) == len(data) + 1:
         data.append(0)
     return bytes(data)
