@@ -27,7 +27,7 @@ from .._runtime.backend_protocol import Event
 from .._runtime.silence import move_on_after_silence
 from .._util.kernel import boottime
 from ..addresses import locate
-from ..errors import BadHandle, BeingDecided, Busy, CsError, InvalidParam, NotExist
+from ..errors import BadHandle, BeingDecided, Busy, CsError, InvalidParam, NotExist, Timeout
 from ..ipc.connecting import PLAIN_WITH
 from ..types import Change, ClusterStatus, QuorumState, QuorumType, QuorumView, RingId
 from .callers import calling_task, cancellation_check, records_caller
@@ -176,6 +176,18 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
     def failover(self) -> FailoverTimes:
         """corosync's timeouts, or the defaults if we aren't connected. For internal use."""
         return self._poller.failover
+
+    @property
+    def latest(self) -> QuorumView | None:
+        """The latest view, for programs from the time when a background task kept it up to date.
+
+        :meta private:
+        """
+        view = self._views.latest
+        if view is None or not view.quorate or self._iterating or self._poller.is_up_to_date():
+            return view
+        error = Timeout("the latest view is out of date; use `await watcher.current()`")
+        return QuorumView(QuorumState.UNKNOWN, view.since, None, (), 0, error, reason=str(error))
 
     async def _wait_until_due(self) -> None:
         """Wait until a loop would query again. `QuorumPermit` needs every view, not only the changes."""
