@@ -84,6 +84,32 @@ class Rules:
         """Whether a tie breaker is enabled."""
         return self.tie_breaker is not TieBreaker.NONE
 
+    # Former fields. They have no docstrings, so that the manual leaves them out.
+
+    @property
+    def allow_downscale(self) -> bool:
+        return self.config.allow_downscale
+
+    @property
+    def last_man_standing(self) -> bool:
+        return self.config.last_man_standing
+
+    @property
+    def last_man_standing_window(self) -> int:
+        return self.config.last_man_standing_window
+
+    @property
+    def tie_breaker_was_set(self) -> bool:
+        return self.config.auto_tie_breaker is not TieBreaker.NONE
+
+    @property
+    def device_timeout(self) -> int:
+        return self.device.timeout
+
+    @property
+    def device_sync_timeout(self) -> int:
+        return self.device.sync_timeout
+
     def initial_expected_votes(self, tracked: int) -> int:
         """Return the expected votes that a node starts with.
 
