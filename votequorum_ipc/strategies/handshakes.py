@@ -42,6 +42,8 @@ from .services import Services, is_built_in, resolve_services, select_names
 from .steps import WAYS
 from .values import FEW_ITEMS, MAX_ITEMS
 
+Event = SendEvent  # former name
+
 _MAX_ACTIONS: Final = 6
 
 _CLUSTER_SIZES: Final = [3] * 60 + [1, 2, 2, 4, 5, 8, 9, 16, 17, 17, 32, 33, 33, 65]
