@@ -150,7 +150,8 @@ class _Target:
         codes = _CS_ERRORS
         if self.service.fuzz_hints.success_code != CsErrorCode.OK:
             codes = [*_ERRNOS, -errno.ENOENT, -errno.EINVAL, -1, 1]
-        return self.faults(st.sampled_from(codes).map(lambda code: {"error": code}), times)
+        name = self.layout._header.error or "error"
+        return self.faults(st.sampled_from(codes).map(lambda code: {name: code}), times)
 
 
 @st.composite
@@ -217,7 +218,7 @@ def _single_changes(
         return [(1, st.one_of(usual))]
     choices: Weighted = [(4, strategy) for strategy in special.values()]
 
-    fixed = {"error", "id"}.union(*special)
+    fixed = {layout._header.id, layout._header.error}.union(*special)
     if is_built_in(service):
         fixed |= OPAQUE_FIELDS
     declared = named_fields(layout)
