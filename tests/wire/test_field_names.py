@@ -105,16 +105,57 @@ def test_header_fields_have_prefixed_names(files):
     ]
 
 
-def test_ambiguous_id_is_refused(files):
-    layout = files.request("open", None, "id" / c.Int32un)
-    for encode in (lambda: layout.encode(id=5), lambda: layout.construct.build({"id": 5})):
+@pytest.mark.parametrize(
+    ("field", "values", "ids"),
+    [
+        (c.Int32un, {"id": 5}, (5, 5)),
+        (c.Int32un, {"id": 5, "header_id": 0}, (0, 5)),
+        (c.Const(7, c.Int32un), {}, (0, 7)),
+    ],
+    ids=["shared", "separate", "omitted"],
+)
+def test_serial_number_defaults_to_id(files, field, values, ids):
+    """Without a fixed id, `id=` has always set both fields, and any serial number is valid."""
+    layout = files.request("open", None, "id" / field)
+    assert (
+        layout.encode(**values)
+        == layout.construct.build(values)
+        == struct.pack("=i4xi4xI", ids[0], 20, ids[1])
+    )
+
+
+@pytest.mark.parametrize(("field", "value"), [(c.Int32un, 2**31), (c.CString("utf8"), "a")])
+def test_unfit_serial_number_is_refused(files, field, value):
+    layout = files.request("open", None, "id" / field)
+    for encode in (lambda: layout.encode(id=value), lambda: layout.construct.build({"id": value})):
         with pytest.raises(InvalidParam, match="have an 'id'; pass the header's as 'header_id'"):
             encode()
 
 
-def test_body_error_has_no_default(files):
+@pytest.mark.parametrize(
+    ("field", "code"), [(c.Int32sn, 1), (c.Enum(c.Int32sn, ok=1), 1), (c.Default(c.Int32sn, 0), 0)]
+)
+def test_body_error_has_a_default(files, field, code):
+    response = files.response("open", 1, "error" / field)
+    event = files.event("opened", 2, "error" / field, has_error=False)
+    assert response.encode() == response.construct.build({}) == struct.pack("=i4xi4xi4xi", 1, 28, 1, code)
+    assert event.encode() == struct.pack("=i4xi4x8xi", 2, 28, code)
+
+
+def test_error_string_has_no_default(files):
     with pytest.raises(TypeError, match="missing the field 'error'"):
-        files.response("open", 1, "error" / c.Int32sn).encode()
+        files.response("open", 1, "error" / c.CString("utf8")).encode()
+
+
+@pytest.mark.parametrize(("name", "value"), [("id", 3), ("size", 28), ("error", 1)])
+def test_field_is_rebuilt_from_header(files, name, value):
+    layout = files.response("open", 3, name / c.Rebuild(c.Int32un, c.this[name]))
+    assert layout.encode() == struct.pack("=i4xi4xi4xI", 3, 28, 1, value)
+
+
+def test_field_is_computed_from_header(files):
+    layout = files.request("open", 3, "size" / c.Computed(c.this.size - 16), "flags" / c.Int32un)
+    assert layout.decode(layout.encode(flags=2)) == (4, 2)
 
 
 def test_body_error_keeps_its_position(files):

@@ -14,6 +14,7 @@ from ..strategies.c_libraries import OPAQUE_FIELDS
 from ..strategies.services import is_built_in
 from ..strategies.values import named_fields
 from ..wire import Kind, Layout, ServiceMessages, identify, message_id
+from ..wire.fields import accepts
 from ..wire.layout import CS_OK, RESPONSE_HEADER
 from ..wire.setup import REFUSAL
 from .healthy import NoValidMessage, healthy_fields
@@ -135,7 +136,7 @@ class Responder:
         for name, field in named_fields(layout).items():
             if name in header or name not in self._request_fields:
                 continue
-            if _accepts(field, self._request_fields[name]):
+            if accepts(field, self._request_fields[name]):
                 repeated[name] = self._request_fields[name]
         return healthy_fields(layout, header, repeated | template)
 
@@ -144,14 +145,6 @@ def _can_decode(layout: Layout, data: bytes) -> bool:
     try:
         layout.decode(data)
     except MessageError:
-        return False
-    return True
-
-
-def _accepts(field: c.Construct, value: Any) -> bool:
-    try:
-        field.build(value)
-    except Exception:  # An adapter may reject a value with any exception.
         return False
     return True
 

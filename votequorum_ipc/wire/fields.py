@@ -35,6 +35,15 @@ def unnamed(field: c.Construct) -> c.Construct:
     return field
 
 
+def accepts(field: c.Construct, value: Any) -> bool:
+    """Return whether a field can be built from a value, without any context."""
+    try:
+        field.build(value)
+    except Exception:  # An adapter may reject a value with any exception.
+        return False
+    return True
+
+
 def fixed_size(field: c.Construct) -> int | None:
     """Return the size of a field in bytes, or None if the size depends on the data."""
     code = primitive_format(field)

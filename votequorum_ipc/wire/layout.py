@@ -20,7 +20,7 @@ from ..errors import CsErrorCode, InvalidParam, MessageError
 from .any_message import AnyMessage, with_id
 from .exceptions import field_name, reason_of
 from .fast_struct import RUN_ERRORS, PlainRun
-from .fields import fixed_size, unnamed
+from .fields import accepts, fixed_size, unnamed
 from .header import CS_OK, ID_AND_SIZE, REQUEST_HEADER, RESPONSE_HEADER, message_id, reply_error
 from .header_names import with_distinct_header
 from .message import MessageStruct
@@ -61,6 +61,11 @@ def _find_declared(service: str, title: str) -> Layout:
         raise pickle.UnpicklingError(
             f"declare the {title} of service {service!r} before loading it"
         ) from None
+
+
+def _is_error_code(field: c.Construct) -> bool:
+    """Return whether a field is named `error`, can hold CS_OK, and has no default of its own."""
+    return field.name == "error" and not field.flagbuildnone and accepts(field, CS_OK)
 
 
 @dataclasses.dataclass(eq=False, repr=False)
@@ -117,11 +122,13 @@ class Layout:
         subcons, self._header = with_distinct_header(self.construct.subcons, from_server=from_server)
         self.title = f"{self.name} {self.kind.value}"
         self.defaults = {}
-        # If the body has an `id` too, a default would hide that the caller meant the other one.
+        # If the body has an `id` too, `MessageStruct` chooses the header's.
         if self.id is None and self._header.id == "id":
             self.defaults["id"] = 0
         if self._header.error is not None:
             self.defaults[self._header.error] = CS_OK
+        if from_server and any(map(_is_error_code, subcons)):
+            self.defaults["error"] = CS_OK
         self.construct = MessageStruct(self.id, self.defaults, self._header, *subcons)
         self.fields = self.construct.value_names
         self.least_size = self.construct.min_size
@@ -284,7 +291,7 @@ class Layout:
                 raise TypeError(f"{self} has no field {name!r}; its fields are {self.fields}")
         for name in self.fields:
             if name == self._header.id:
-                continue  # `MessageStruct` explains why it is needed.
+                continue  # `MessageStruct` supplies it.
             # Const, Default, Rebuild and the like supply their own values.
             if name not in fields and not declared[name].flagbuildnone:
                 raise TypeError(f"{self} is missing the field {name!r}")

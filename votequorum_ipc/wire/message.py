@@ -91,6 +91,7 @@ class MessageStruct(FastStruct):
     # Pickles from 0.3.0 and earlier lack these attributes.
     header_names = HeaderNames("id", "size", None)
     _header: Sequence[c.Construct] = REQUEST_HEADER
+    _may_read_header: Sequence[tuple[str, str]] = ()
 
     def __init__(
         self, id_: int | None, defaults: Mapping[str, Any], header_names: HeaderNames, *subcons: c.Construct
@@ -102,6 +103,13 @@ class MessageStruct(FastStruct):
         header_end = request_header_end(subcons)
         self._header = subcons[:header_end]
         body = subcons[header_end:]
+        # In `"size" / Computed(this.size - 16)`, the expression can only mean the header's field.
+        computed = [field.name for field in body if isinstance(unnamed(field), c.Computed | c.Rebuild)]
+        self._may_read_header = [
+            (name, header_name)
+            for name, header_name in header_names._asdict().items()
+            if header_name is not None and name in computed
+        ]
         self._body_steps = group_plain_fields(body)
         user_fields = [step for step in self._body_steps if runs_user_code(step)]
         self._needs_container = bool(user_fields)
@@ -270,16 +278,16 @@ class MessageStruct(FastStruct):
         context.update(values.items())
         id_name, size_name, _ = self.header_names
         if context.get(id_name) is None:
-            if self._id is None and id_name != "id":
-                reason = f"both the header and the body have an 'id'; pass the header's as {id_name!r}"
-                raise BuildError(reason, f"{path} -> {id_name}")
-            context[id_name] = self._id or 0
+            context[id_name] = self._serial_number(values, path) if self._id is None else self._id
         size_is_given = context.get(size_name) is not None
         if not size_is_given:
             # If we don't know the size yet, leave it as None. A field that depends on the size then raises an
             # error instead of using a wrong value.
             context[size_name] = self._usual_size
         self._build_header(context[id_name], context[size_name], message, path)
+        for name, header_name in self._may_read_header:
+            if context.get(name) is None:
+                context[name] = context[header_name]
         build_fields(self._body_steps, message, context, path)
 
         size = message.seek(0, io.SEEK_END)
@@ -290,6 +298,20 @@ class MessageStruct(FastStruct):
             message.seek(0)
             self._build_header(context[id_name], size, message, path)
         return message.getvalue(), context
+
+    def _serial_number(self, values: Mapping[str, Any], path: str) -> int:
+        """Return the header's id for a message without a fixed id, if the caller has omitted it.
+
+        `id` is the documented name for the serial number, so it sets both fields if the body has one too.
+        """
+        id_ = values.get("id")
+        if id_ is None:
+            return 0
+        if isinstance(id_, int) and -(2**31) <= id_ < 2**31:
+            return id_
+        name = self.header_names.id
+        reason = f"both the header and the body have an 'id'; pass the header's as {name!r}"
+        raise BuildError(reason, f"{path} -> {name}")
 
     def _rebuild(
         self, values: Mapping[str, Any], size: int, parent: Context | None, path: str
