@@ -1,6 +1,7 @@
 """Names that only the earliest version of 0.1 documented still work."""
 
 import importlib
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import trio
@@ -62,6 +63,39 @@ async def test_stale_latest_is_not_quorate(autojump_clock, fault):
             await watcher.aclose()
         await trio.sleep(10 if fault == "time" else 0.01)
         assert watcher.latest.state is QuorumState.UNKNOWN
+
+
+@pytest.mark.parametrize("fault", ["partition", "kill", "time"])
+async def test_latest_in_a_blocked_loop(autojump_clock, fault):
+    """The iterating task is waiting, but has had no chance to run since the fault."""
+    async with simulated_cluster(3) as cluster, watch_quorum(cluster.address(1)) as watcher:
+        await anext(watcher)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(watcher.__anext__)
+            await trio.sleep(0.5)
+            assert watcher.latest.quorate
+            if fault == "partition":
+                cluster.partition([1], [2, 3])
+            elif fault == "kill":
+                cluster.kill(1)
+            else:
+                autojump_clock.jump(10)
+            assert watcher.latest.state is QuorumState.UNKNOWN
+            nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize(("age", "state"), [(0, QuorumState.QUORATE), (10, QuorumState.UNKNOWN)])
+async def test_latest_in_another_thread(autojump_clock, monkeypatch, age, state):
+    async with simulated_cluster(3) as cluster, watch_quorum(cluster.address(1)) as watcher:
+        await anext(watcher)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(watcher.__anext__)
+            await trio.sleep(0.5)
+            now = watcher.latest.asked_at + age
+            monkeypatch.setattr("votequorum_ipc.node.poller.boottime", lambda: now)
+            with ThreadPoolExecutor(1) as thread:
+                assert thread.submit(lambda: watcher.latest).result().state is state
+            nursery.cancel_scope.cancel()
 
 
 def test_cases_are_in_the_fuzzing_package():

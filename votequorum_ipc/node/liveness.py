@@ -144,14 +144,19 @@ class Liveness:
         return self._hang is not None and not self._hang.has_ended
 
     @property
+    def recent_age(self) -> float:
+        """How old a result may be, and still be reported without another query."""
+        return _MAX_AGE_IN_POLLS * self.poll_interval
+
+    @property
     def max_age(self) -> float:
         """How old corosync's confirmation may be when a query ends."""
-        return max(_MAX_AGE_IN_POLLS * self.poll_interval, self.timeout)
+        return max(self.recent_age, self.timeout)
 
     def is_recent(self, now: float, suspended: float) -> bool:
         """Return whether the last result is recent enough to be reported without another query."""
         age = now - self._confirmed_at + suspended - self._suspended
-        return age <= _MAX_AGE_IN_POLLS * self.poll_interval
+        return age <= self.recent_age
 
     # --- Querying ---
 

@@ -96,6 +96,10 @@ class Poller:
             return False
         return self._liveness.is_recent(steady_time(), suspended())
 
+    def is_recent(self, queried_at: float) -> bool:
+        """Return whether a query that started at this `boottime` is recent. Any thread may call this."""
+        return not self.is_retrying and boottime() - queried_at <= self._liveness.recent_age
+
     def is_hung(self) -> bool:
         """Return whether the last query has timed out, and there is no sign of a recovery."""
         if self._follower.current is not None:

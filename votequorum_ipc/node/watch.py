@@ -184,10 +184,18 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         :meta private:
         """
         view = self._views.latest
-        if view is None or not view.quorate or self._iterating or self._poller.is_up_to_date():
+        if view is None or not view.quorate or self._is_up_to_date(view):
             return view
         error = Timeout("the latest view is out of date; use `await watcher.current()`")
         return QuorumView(QuorumState.UNKNOWN, view.since, None, (), 0, error, reason=str(error))
+
+    def _is_up_to_date(self, view: QuorumView) -> bool:
+        if self._views.pending.changes:
+            return False
+        if backend.can_wait():
+            return self._poller.is_up_to_date()
+        # Another thread can't check the connections, so it relies on the iterating task.
+        return self._iterating and self._poller.is_recent(view.asked_at)
 
     async def _wait_until_due(self) -> None:
         """Wait until a loop would query again. `QuorumPermit` needs every view, not only the changes."""
