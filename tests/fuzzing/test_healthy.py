@@ -56,6 +56,19 @@ async def test_response_passes_its_check(bank):
     assert low < high
 
 
+async def test_checksum_needs_no_strategy(bank):
+    bank.response("get", 1, "data" / c.Bytes(4), "sum" / c.Checksum(c.Int32un, zlib.crc32, c.this.data))
+    data, checksum = struct.unpack("=24x4sI", await call(bank, bank.request("get", 1).encode()))
+    assert checksum == zlib.crc32(data)
+
+
+@pytest.mark.parametrize("field", [c.Int32sn, c.Default(c.Int32sn, 0)], ids=["plain", "default"])
+async def test_body_error_reports_success(bank, field):
+    bank.fuzz_hints = wire.FuzzHints(success_code=0)
+    bank.response("get", 1, "error" / field)
+    assert await call(bank, bank.request("get", 1).encode()) == struct.pack("=i4xi4xi4xi", 1, 28, 0, 0)
+
+
 async def test_registered_layout_is_used(bank):
     request = bank.request("get", None, "tag" / c.Int8un)
     response = bank.response("get", None, "tag" / c.Int8un, *CHECKED)

@@ -132,13 +132,13 @@ class Responder:
             header[layout._header.id] = self._serial_number
         if layout._header.error is not None:
             header[layout._header.error] = self._service.fuzz_hints.success_code
-        repeated = {}
+        # An `error` in the body must report success too.
+        known = {"error": self._service.fuzz_hints.success_code} | self._request_fields
+        preferred = {}
         for name, field in named_fields(layout).items():
-            if name in header or name not in self._request_fields:
-                continue
-            if accepts(field, self._request_fields[name]):
-                repeated[name] = self._request_fields[name]
-        return healthy_fields(layout, header, repeated | template)
+            if name in known and name not in header and accepts(field, known[name]):
+                preferred[name] = known[name]
+        return healthy_fields(layout, header, preferred | template)
 
 
 def _can_decode(layout: Layout, data: bytes) -> bool:

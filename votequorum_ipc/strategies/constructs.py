@@ -14,7 +14,7 @@ def is_derived(field: c.Construct) -> bool:
     field = unnamed(field)
     if isinstance(field, c.Padded):
         return field.subcon is c.Pass
-    return isinstance(field, c.Const | c.Rebuild | c.Computed | c.Check | CountOf)
+    return isinstance(field, c.Const | c.Rebuild | c.Computed | c.Checksum | c.Check | CountOf)
 
 
 def is_prefixed_array(field: c.Construct) -> bool:
