@@ -142,9 +142,10 @@ def test_body_error_has_a_default(files, field, code):
     assert event.encode() == struct.pack("=i4xi4x8xi", 2, 28, code)
 
 
-def test_error_string_has_no_default(files):
+@pytest.mark.parametrize("field", [c.CString("utf8"), c.Bytes(8)])
+def test_error_string_has_no_default(files, field):
     with pytest.raises(TypeError, match="missing the field 'error'"):
-        files.response("open", 1, "error" / c.CString("utf8")).encode()
+        files.response("open", 1, "error" / field).encode()
 
 
 @pytest.mark.parametrize(("name", "value"), [("id", 3), ("size", 28), ("error", 1)])

@@ -37,6 +37,8 @@ def unnamed(field: c.Construct) -> c.Construct:
 
 def accepts(field: c.Construct, value: Any) -> bool:
     """Return whether a field can be built from a value, without any context."""
+    if isinstance(unnamed(field), c.Bytes) and isinstance(value, int):
+        return False  # construct would convert the number, but `Layout.encode` doesn't.
     try:
         field.build(value)
     except Exception:  # An adapter may reject a value with any exception.
