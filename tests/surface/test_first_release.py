@@ -98,6 +98,26 @@ async def test_latest_in_another_thread(autojump_clock, monkeypatch, age, state)
             nursery.cancel_scope.cancel()
 
 
+async def test_latest_during_a_query(autojump_clock, monkeypatch):
+    """Each query makes corosync send notifications, which don't mean that anything has changed."""
+
+    async def query(watcher, done):
+        await watcher.current()
+        done.set()
+
+    async with simulated_cluster(3) as cluster, watch_quorum(cluster.address(1)) as watcher:
+        view = await watcher.current()
+        monkeypatch.setattr("votequorum_ipc.node.poller.boottime", lambda: view.asked_at)
+        done = trio.Event()
+        states = set()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(query, watcher, done)
+            while not done.is_set():
+                states.add(watcher.latest.state)
+                await trio.lowlevel.checkpoint()
+        assert states == {QuorumState.QUORATE}
+
+
 def test_cases_are_in_the_fuzzing_package():
     cases = importlib.import_module("votequorum_ipc.fuzzing.cases")
     assert [name for name in CASES.split() if not hasattr(cases, name)] == []

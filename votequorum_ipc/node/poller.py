@@ -65,6 +65,11 @@ class Poller:
         return self._closed
 
     @property
+    def is_querying(self) -> bool:
+        """Whether a query has begun, and has neither completed nor timed out."""
+        return self._liveness.is_querying
+
+    @property
     def is_retrying(self) -> bool:
         """Whether the last query produced nothing to report."""
         return self._liveness.is_retrying

@@ -192,10 +192,11 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
     def _is_up_to_date(self, view: QuorumView) -> bool:
         if self._views.pending.changes:
             return False
-        if backend.can_wait():
+        if backend.can_wait() and not self._poller.is_querying:
             return self._poller.is_up_to_date()
-        # Another thread can't check the connections, so it relies on the iterating task.
-        return self._iterating and self._poller.is_recent(view.asked_at)
+        # A query causes notifications of its own, and another thread can't check the connections at all. In
+        # both cases, we rely on the pending call to record any change.
+        return self._active_calls > 0 and self._poller.is_recent(view.asked_at)
 
     async def _wait_until_due(self) -> None:
         """Wait until a loop would query again. `QuorumPermit` needs every view, not only the changes."""
