@@ -3,14 +3,28 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import functools
 from unittest import mock
 
 import pytest
 import trio
+import trio.testing
 
 from harness.backends import all_backends
-from votequorum_ipc import BadHandle, Cfg, Cmap, Cpg, Library, NodelistNotification, Quorum, Votequorum
+from votequorum_ipc import (
+    BadHandle,
+    Cfg,
+    Cmap,
+    Cpg,
+    Library,
+    NodelistNotification,
+    Quorum,
+    Votequorum,
+    blocking,
+)
+from votequorum_ipc._runtime.backend import move_on_after
+from votequorum_ipc.testing import simulated_cluster
 
 
 @all_backends()
@@ -39,6 +53,34 @@ async def test_async_with_raises_if_connection_fails():
     with pytest.raises(Library):
         async with Votequorum.initialize(address="@nobody-listens-here"):
             pass
+
+
+@pytest.mark.parametrize("client", [Cfg, Cmap, Cpg, Quorum, Votequorum])
+async def test_refusal_is_a_checkpoint(client):
+    with trio.testing.assert_checkpoints(), pytest.raises(Library):
+        await client.initialize(address="@nobody-listens-here")
+
+
+def test_blocking_refusal_precedes_timeout():
+    with pytest.raises(Library):
+        blocking.Votequorum.initialize(address="@nobody-listens-here", timeout=0)
+
+
+@all_backends(without={"blocking": "each blocking call has its own timeout"})
+async def test_reconnect_loop_can_be_cancelled():
+    with move_on_after(0) as scope:
+        for _ in range(100):
+            with contextlib.suppress(Library):
+                await Votequorum.initialize(address="@nobody-listens-here")
+    assert scope.cancelled_caught
+
+
+async def test_call_on_lost_connection_is_a_checkpoint():
+    async with simulated_cluster(1) as cluster, cluster.connect() as vq:
+        cluster.kill(1)
+        for _ in range(2):
+            with trio.testing.assert_checkpoints(), pytest.raises(Library):
+                await vq.getinfo()
 
 
 def test_initialize_can_run_as_asyncio_task(simulated_cluster_in_thread):

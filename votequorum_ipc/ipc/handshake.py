@@ -55,7 +55,7 @@ async def set_up(
         close_in_child(sock)
         where = "the given socket"
     else:
-        sock, where = _open(service, address)
+        sock, where = await _open_with_checkpoint(service, address)
     servers = []
 
     def check_sender(sender: Credentials | None) -> None:
@@ -117,6 +117,24 @@ async def _wait_for_response(sock: socket.socket) -> None:
         await wait_for_daemon(is_missing, wait)
     else:
         await wait()
+
+
+async def _open_with_checkpoint(
+    service: str, address: str | os.PathLike[str] | None
+) -> tuple[socket.socket, str]:
+    """Like `_open`, but a failure is a checkpoint, so that a loop that reconnects can be cancelled.
+
+    We don't yield before the socket exists, because `Attempts.abort` would miss it.
+    """
+    backend = current()
+    # A blocking call reports a refusal even if its timeout is 0.
+    if backend.name != "blocking":
+        await backend.checkpoint_if_cancelled()
+    try:
+        return _open(service, address)
+    except CsError:
+        await backend.let_others_run()
+        raise
 
 
 def _open(service: str, address: str | os.PathLike[str] | None) -> tuple[socket.socket, str]:
