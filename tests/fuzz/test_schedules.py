@@ -8,6 +8,7 @@ from hypothesis.errors import InvalidArgument
 
 from votequorum_ipc.cluster import Cluster, ClusterConfig
 from votequorum_ipc.strategies import Happening, fuzz_settings, happenings
+from votequorum_ipc.strategies.schedules import _durations
 
 THREE = ClusterConfig.of(3)
 CLUSTER_EVENTS = {"up", "kill", "leave", "reform", "partition", "heal", "advance"}
@@ -103,6 +104,22 @@ def test_durations_surround_timeouts(token):
     assert any(token < seconds < 2.2 * token for seconds in durations)
     assert max(durations) > 2.2 * token
     assert all(seconds % 0.5 == 0 for seconds in durations)
+
+
+@pytest.mark.parametrize(
+    "config", [THREE, ClusterConfig.of(2, token=10_000), ClusterConfig.of(8)], ids=["three", "slow", "eight"]
+)
+def test_duration_ends_just_after_rejoin(config):
+    cluster = started(config, detection_delay=True)
+    cluster._delay_links()
+    cluster.kill(1)
+    cluster.settle()
+    start = cluster.now
+    cluster.up(1)
+    cluster.settle()
+    assert cluster.partitions() == [config.nodeids]
+    rejoin = cluster.now - start
+    assert any(rejoin < seconds <= rejoin + 1 for seconds in _durations(config))
 
 
 @pytest.mark.extended

@@ -14,6 +14,7 @@ from __future__ import annotations
 import itertools
 from collections.abc import Collection, Iterable
 from math import inf
+from typing import NamedTuple
 
 from .config import ClusterConfig
 from .effects import MILLISECOND, Clock
@@ -26,6 +27,24 @@ _Link = frozenset[int]
 
 def _links_among(nodeids: Iterable[int]) -> set[_Link]:
     return {frozenset(pair) for pair in itertools.combinations(nodeids, 2)}
+
+
+class LinkTiming(NamedTuple):
+    """How quickly a link reacts, in milliseconds."""
+
+    timeout: int
+    """How long a link stays up without pongs."""
+    delay: int
+    """How long a link takes to come up."""
+
+
+def link_timing(config: ClusterConfig) -> LinkTiming:
+    """Return the timing that follows from the ping timers of link 0. Only knet has such timers."""
+    keys = file_keys(config)
+    if not uses_knet(keys):
+        return LinkTiming(timeout=0, delay=0)
+    pings = ping_settings(keys, totem_settings(keys, len(config.nodes))["token"], link=0)
+    return LinkTiming(timeout=pings.timeout, delay=(pings.pong_count + 1) * pings.interval)
 
 
 class LinkTimers:
@@ -42,13 +61,9 @@ class LinkTimers:
     def configure(self, config: ClusterConfig) -> None:
         """Use the nodes of `config`, and the ping timers that corosync derives from it."""
         self._links = _links_among(config.nodeids)
-        self._timeout = 0
-        self._delay = 0
-        keys = file_keys(config)
-        if uses_knet(keys):
-            pings = ping_settings(keys, totem_settings(keys, len(config.nodes))["token"], link=0)
-            self._timeout = pings.timeout * MILLISECOND
-            self._delay = (pings.pong_count + 1) * pings.interval * MILLISECOND
+        timing = link_timing(config)
+        self._timeout = timing.timeout * MILLISECOND
+        self._delay = timing.delay * MILLISECOND
 
     def reset(self, nodeid: int) -> None:
         """Take down the links of a node that is starting."""

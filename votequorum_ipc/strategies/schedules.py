@@ -18,6 +18,7 @@ from typing import Any, Final
 from hypothesis import strategies as st
 
 from ..cluster import ClusterConfig
+from ..cluster.links import link_timing
 from ..cluster.options import file_keys
 from ..cluster.totem import totem_settings
 from .combinators import weighted
@@ -168,6 +169,8 @@ def _durations(config: ClusterConfig) -> list[float]:
     token = totem["token"] / 1000
     detection = token + totem["consensus"] / 1000
     durations = [0.0, _TICK, token / 2, (token + detection) / 2]
+    # A node rejoins once its links are up. The next fault then hits an application that is still reacting.
+    durations.append(link_timing(config).delay / 1000 + _TICK)
     # An application has timeouts of its own, which start when corosync has noticed the fault.
     durations += [detection + delay for delay in (1, 4, 8, 16, 16, 24, 24, 50)]
     if config.device is not None:
