@@ -238,6 +238,8 @@ class LeaseDirectory:
         await self._wait_for_thread()
         self._thread = threading.Thread(target=run, daemon=True)
         self._thread.start()
+        # Sleep even if the thread has finished already, so that its speed doesn't affect a mock clock.
+        await sleep(Backoff(_INITIAL_POLL_DELAY).pause())
         await self._wait_for_thread()
         return result.result()
 
