@@ -29,9 +29,10 @@ from .effects import NANOSECONDS, Clock, Timer
 from .groups import Process
 from .links import LinkTimers
 from .membership import Delivery, Latency, Membership, Packet
-from .messages import Conn, ConnectionClosed, Output, Request, ServiceKind
+from .messages import Conn, ConnectionClosed, Multicast, Output, Request, ServiceKind
 from .node import NodeModel
 from .rules import check_ranges, effective_rules
+from .send_queues import SendQueues
 from .state import Disk
 
 RING_SEQ_STEP = 4
@@ -87,6 +88,9 @@ class Cluster:
 
     _links: LinkTimers | None = None
     """Only set by `_delay_links`."""
+
+    _send_queues: SendQueues | None = None
+    """Only set by `_hold_cpg_multicasts`."""
 
     def __init__(
         self, config: ClusterConfig, latency: Latency | None = None, *, detection_delay: bool = False
@@ -213,6 +217,7 @@ class Cluster:
             self._close_connections(nodeid)
             self._nodes[nodeid].announce_leaving()
             self._settle(self._membership[nodeid])
+            self._send_held(self._membership[nodeid])
         for nodeid in leaving:
             if self.latency is None:
                 self._complete_shutdown(nodeid)
@@ -502,6 +507,8 @@ class Cluster:
         self._paused.pop(nodeid, None)
         self._joining.pop(nodeid, None)
         self._detector.cancel(nodeid)
+        if self._send_queues is not None:
+            self._send_queues.discard(nodeid)
         self._membership.pop(nodeid).forget(nodeid)
         del self._nodes[nodeid]
 
@@ -669,6 +676,28 @@ class Cluster:
 
     # Delivering multicasts
 
+    def _hold_cpg_multicasts(self) -> None:
+        """From now on, cpg multicasts wait for `_pass_token`. This needs a cluster without a `latency`."""
+        self._send_queues = SendQueues()
+
+    def _pass_token(self) -> Outputs:
+        """Let the token go once around each working ring, and deliver the cpg multicasts that were held."""
+        if self._send_queues:
+            for membership in self._memberships():
+                self._send_held(membership)
+        return self._take_outputs()
+
+    def _send_held(self, membership: Membership) -> None:
+        if self._send_queues is None or membership.stalled or membership.synchronizing:
+            return
+        for nodeid, multicasts in self._send_queues.rotate(membership.members):
+            self._send(membership, nodeid, multicasts)
+        self._settle(membership)
+
+    def _send(self, membership: Membership, nodeid: int, multicasts: list[Multicast]) -> None:
+        self._packet_count += 1
+        membership.send(Packet(self._clock.now, self._packet_count, nodeid, tuple(multicasts)))
+
     def _settle(self, membership: Membership) -> None:
         """Deliver the multicasts that are due, and complete the membership change unless it is blocked."""
         if membership.stalled:
@@ -701,10 +730,10 @@ class Cluster:
         for nodeid in nodeids:
             node = self._nodes[nodeid]
             effects = node.effects
+            if self._send_queues is not None:
+                self._send_queues.hold(nodeid, effects.multicasts)
             if effects.multicasts and not membership.stalled:
-                self._packet_count += 1
-                packet = Packet(self._clock.now, self._packet_count, nodeid, tuple(effects.multicasts))
-                membership.send(packet)
+                self._send(membership, nodeid, effects.multicasts)
                 effects.multicasts.clear()
             if effects.outputs:
                 for conn, output in effects.outputs:

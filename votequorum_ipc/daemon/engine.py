@@ -112,6 +112,12 @@ class Engine:
         self._on_change()
         self._activity.set()
 
+    def _pass_token(self) -> bool:
+        """Deliver the cpg multicasts that the model holds, and return whether a client received anything."""
+        outputs = self.model._pass_token()
+        self._deliver(outputs)
+        return bool(outputs)
+
     def advance(self, seconds: float) -> None:
         """Advance virtual time and deliver the outputs. Raises `ValueError` if `seconds` is negative."""
         if seconds < 0:
