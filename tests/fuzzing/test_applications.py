@@ -4,17 +4,33 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import itertools
+import math
 import random
+import subprocess
+import sys
 import threading
 import time
+import traceback
 
 import pytest
 import trio
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from votequorum_ipc import CsError, Quorum, cluster_status, run_while_quorate
-from votequorum_ipc.fuzzing import check_application
+from tests.support import assert_no_leaks
+from votequorum_ipc import (
+    Cmap,
+    Cpg,
+    CpgConfchg,
+    CpgMessage,
+    CsError,
+    Quorum,
+    blocking,
+    cluster_status,
+    run_while_quorate,
+)
+from votequorum_ipc.fuzzing import blocking_calls, check_application, virtual_loop
 from votequorum_ipc.qdevice import run_qdevice
 from votequorum_ipc.strategies import Happening
 from votequorum_ipc.testing import DeviceConfig, configuration
@@ -257,6 +273,322 @@ def test_busy_loop_fails():
 
     with pytest.raises(RuntimeError, match="busy loop"):
         check(application=spin)
+
+
+@pytest.fixture
+def short_limits(monkeypatch):
+    monkeypatch.setattr(virtual_loop, "_MAX_ITERATIONS", 2000)
+    monkeypatch.setattr(blocking_calls, "_MAX_SLEEP", 0.05)
+
+
+async def reconnect_without_sleep(node, address, state):
+    while True:
+        with contextlib.suppress(CsError):
+            async with Quorum.initialize(address=address) as quorum:
+                state.add(node)
+                await quorum.dispatch()
+
+
+async def retry_without_sleep(node, address, state):
+    async with Quorum.initialize(address=address) as quorum:
+        while True:
+            with contextlib.suppress(CsError):
+                state.add(await quorum.getquorate())
+                await trio.sleep(1)
+
+
+async def echo_forever(node, address, state):
+    async with Cpg.initialize(address=address) as cpg:
+        await cpg.join(str(node))
+        async for _ in cpg:
+            await cpg.mcast(b"again")
+
+
+@pytest.mark.usefixtures("short_limits")
+@pytest.mark.parametrize("application", [reconnect_without_sleep, retry_without_sleep, echo_forever])
+def test_loop_without_sleep_fails(application):
+    with assert_no_leaks(), pytest.raises(RuntimeError, match="busy loop"):
+        check(event("kill", 1), application=application, settle_time=2)
+
+
+def test_slow_busy_loop_fails(monkeypatch):
+    monkeypatch.setattr(virtual_loop, "_MAX_ITERATIONS", math.inf)
+    monkeypatch.setattr(virtual_loop, "_MAX_CPU_TIME", 0.05)
+    with pytest.raises(RuntimeError, match="busy loop"):
+        check(event("kill", 1), application=reconnect_without_sleep, settle_time=2)
+
+
+def cleaning_up_with(cleanup):
+    async def application(node, address, state):
+        async with Cmap.initialize(address=address) as cmap:
+            state.add(node)
+            try:
+                await trio.sleep_forever()
+            finally:
+                with trio.CancelScope(shield=True):
+                    await cleanup(cmap)
+
+    return application
+
+
+async def write_once(cmap):
+    await cmap.set("app.running", "no")
+
+
+async def sleep_a_day(cmap):
+    await trio.sleep(86400)
+
+
+async def wait_for_thread(cmap):
+    await trio.to_thread.run_sync(time.sleep, 0.05)
+
+
+def keeps_quorum(state, cluster):
+    assert cluster.has_quorum(1)
+
+
+def test_stuck_cleanup_fails():
+    application = cleaning_up_with(write_once)
+    with assert_no_leaks(), pytest.raises(RuntimeError, match=r"node 1 did not exit.*shielded cleanup"):
+        check(event("pause", 1), application=application, settle_time=1)
+
+
+def test_stuck_cleanup_hides_no_violation():
+    with assert_no_leaks(), pytest.raises(AssertionError):
+        check(event("pause", 1), application=cleaning_up_with(write_once), always=keeps_quorum)
+
+
+@pytest.mark.parametrize(
+    "cleanup",
+    [write_once, sleep_a_day, wait_for_thread],
+)
+def test_finite_cleanup_is_no_error(cleanup):
+    finished = []
+
+    async def record(cmap):
+        await cleanup(cmap)
+        finished.append(cmap)
+
+    check(application=cleaning_up_with(record), settle_time=1)
+    assert len(finished) == 3
+
+
+def test_generator_can_sleep_after_run():
+    """trio finalizes an unfinished async generator after the application has exited."""
+    generators = []
+    finished = []
+
+    async def generate():
+        try:
+            yield
+        finally:
+            with trio.CancelScope(shield=True):
+                await trio.sleep(1)
+            finished.append(True)
+
+    async def leave_unfinished(node, address, state):
+        state.add((await cluster_status(address)).quorate)
+        generators.append(generate())
+        await anext(generators[0])
+
+    check(application=leave_unfinished, config=configuration(1), settle_time=1)
+    assert finished == [True]
+
+
+NEVER_EXITS = """
+import gc, threading, trio
+from votequorum_ipc import cluster_status
+from votequorum_ipc.fuzzing import check_application, virtual_loop
+from votequorum_ipc.testing import configuration
+
+virtual_loop._MAX_ITERATIONS = 2000
+
+async def retry_forever():
+    with trio.CancelScope(shield=True):
+        while True:
+            await trio.sleep(10)
+
+async def ignore_cancellation():
+    while True:
+        try:
+            await trio.sleep(1)
+        except BaseException:
+            pass
+
+async def wait_for_thread():
+    await trio.to_thread.run_sync(threading.Event().wait)
+
+for mistake in retry_forever, ignore_cancellation, wait_for_thread:
+    async def application(node, address, state):
+        state.add((await cluster_status(address)).quorate)
+        await mistake()
+
+    try:
+        check_application(application, configuration(1), [], state_factory=set, always=lambda *_: None)
+    except RuntimeError as error:
+        print(error)
+    gc.collect()
+"""
+
+
+@pytest.mark.slow
+def test_application_that_never_exits_fails():
+    """The tasks stay suspended, which must disturb neither later runs nor the interpreter's exit."""
+    result = subprocess.run([sys.executable, "-c", NEVER_EXITS], capture_output=True, text=True, check=True)
+    errors = result.stdout.splitlines()
+    assert len(errors) == 3
+    assert all("did not exit when it was cancelled" in error for error in errors)
+    assert result.stderr == ""
+
+
+async def query_blocking(node, address, state):
+    while True:
+        with contextlib.suppress(Exception), blocking.Quorum.initialize(address=address, timeout=2) as quorum:
+            state.add(quorum.getquorate(timeout=2))
+
+
+async def watch_blocking(node, address, state):
+    with blocking.watch_quorum(address) as watcher:
+        state.update(view.quorate for view in watcher)
+
+
+async def block_in_two_tasks(node, address, state):
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(query_blocking, node, address, state)
+        nursery.start_soon(watch_blocking, node, address, state)
+
+
+@pytest.mark.parametrize("application", [query_blocking, watch_blocking, block_in_two_tasks])
+def test_blocking_client_fails(application):
+    with assert_no_leaks(), pytest.raises(RuntimeError, match=r"blocking client.*use the async") as failure:
+        check(application=application)
+    assert "_blocking" in "".join(traceback.format_exception(failure.value))
+
+
+@pytest.mark.usefixtures("short_limits")
+def test_loop_with_time_sleep_fails():
+    async def wait_a_second(node, address, state):
+        end = time.monotonic() + 1
+        while time.monotonic() < end:
+            time.sleep(0.01)  # noqa: ASYNC251
+
+    with pytest.raises(RuntimeError, match=r"time\.sleep.*trio\.sleep"):
+        check(application=wait_a_second)
+
+
+@pytest.mark.usefixtures("short_limits")
+def test_short_time_sleep_is_no_error():
+    async def work(node, address, state):
+        await cluster_status(address)
+        while True:
+            state.add(trio.current_time())
+            time.sleep(0.02)  # noqa: ASYNC251
+            await trio.sleep(1)
+
+    check(application=work, config=configuration(1), settle_time=4)
+
+
+def test_error_keeps_its_context():
+    """Neither unwrapping it nor raising it in an `except` block may replace the first error."""
+
+    async def fail_twice(node, address, state):
+        try:
+            raise KeyError(node)
+        finally:
+            raise ValueError(node)
+
+    try:
+        raise OSError
+    except OSError:
+        with pytest.raises(ValueError, match="1") as failure:
+            check(application=fail_twice, config=configuration(1))
+    assert isinstance(failure.value.__context__, KeyError)
+    assert failure.value.__cause__ is None
+    assert not failure.value.__suppress_context__
+
+
+class Counter:
+    """A replicated counter. After each change of the group, the other members ask the first for its value."""
+
+    def __init__(self, cpg, node, drops_increments):
+        self.cpg = cpg
+        self.drops_increments = drops_increments
+        self.tags = (f"{node}:{number}" for number in itertools.count())
+        self.is_first = False
+        self.request = None
+        self.value = 0
+        self.value_at_request = 0
+        self.latest_increment = None
+
+    async def count(self):
+        while True:
+            await trio.sleep(1)
+            await self.cpg.mcast(f"add {next(self.tags)}".encode())
+
+    async def on_change(self, members):
+        self.is_first = members[0] == self.cpg.member
+        self.request = None
+        if not self.is_first:
+            self.request = next(self.tags)
+            await self.cpg.mcast(f"ask {self.request}".encode())
+
+    async def on_message(self, kind, tag, value=None):
+        if kind == "add":
+            self.value += 1
+            self.latest_increment = tag
+        elif kind == "ask" and self.is_first:
+            await self.cpg.mcast(f"tell {tag} {self.value}".encode())
+        elif kind == "ask" and tag == self.request:
+            self.value_at_request = self.value
+        elif kind == "tell" and tag == self.request:
+            increments = 0 if self.drops_increments else self.value - self.value_at_request
+            self.value = int(value) + increments
+
+
+async def replicate(node, address, replicas, *, drops_increments):
+    async with Cpg.initialize(address=address) as cpg, trio.open_nursery() as nursery:
+        counter = Counter(cpg, node, drops_increments)
+        await cpg.join("counter")
+        nursery.start_soon(counter.count)
+        async for notification in cpg:
+            if isinstance(notification, CpgConfchg):
+                await counter.on_change(notification.members)
+            elif isinstance(notification, CpgMessage):
+                await counter.on_message(*notification.message.decode().split())
+                replicas[node] = counter.latest_increment, counter.value
+
+
+@pytest.mark.slow
+def test_race_between_cpg_messages():
+    """On real nodes, node 3's backlog can arrive between node 2's request and the response."""
+
+    def replicas_agree(replicas, cluster):
+        assert len(dict(replicas.values())) == len(set(replicas.values()))
+
+    schedule = []
+    for seconds in 9.5, 10.5, 11.5, 12.5:
+        schedule += [event("pause", 3), event("advance", seconds), event("resume", 3), event("advance", 8)]
+    options = {"state_factory": dict, "eventually": replicas_agree, "settle_time": 3}
+    check(*schedule, application=functools.partial(replicate, drops_increments=False), **options)
+    with pytest.raises(AssertionError):
+        check(*schedule, application=functools.partial(replicate, drops_increments=True), **options)
+
+
+@pytest.mark.parametrize("spins", [False, True])
+def test_cpg_message_takes_no_time(spins):
+    received_at = []
+
+    async def send(node, address, state):
+        async with Cpg.initialize(address=address) as cpg:
+            await cpg.join("group")
+            await cpg.mcast(b"hello")
+            while not isinstance(cpg.next_event_nowait() if spins else await cpg.next_event(), CpgMessage):
+                await trio.lowlevel.checkpoint()
+            state.add(node)
+            received_at.append(trio.current_time())
+
+    check(application=send, config=configuration(1), settle_time=1)
+    assert received_at == [0]
 
 
 def test_replay_matches_hypothesis():

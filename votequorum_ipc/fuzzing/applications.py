@@ -1,8 +1,8 @@
 """Runs an application on every node of a simulated cluster, under one schedule of faults.
 
-We move the clock ourselves: whenever all tasks are blocked, we check the invariants and then jump to the next
-deadline. The invariants therefore see every state that lasts for any time, and none that depends on the
-order in which trio runs the tasks of one instant.
+We move the clock ourselves: whenever all tasks are blocked, we check the invariants, wait for any threads,
+and then jump to the next deadline. The invariants therefore see every state that lasts for any time, and none
+that depends on the order in which trio runs the tasks of one instant.
 """
 
 from __future__ import annotations
@@ -17,7 +17,6 @@ from numbers import Real
 from typing import Final, Generic, TypeVar
 
 import trio
-from trio.testing import MockClock, wait_all_tasks_blocked
 
 from .._util.exception_groups import collapse_exception_group
 from ..cluster import Cluster, ClusterConfig
@@ -26,14 +25,18 @@ from ..cluster.options import file_keys
 from ..cluster.totem import totem_settings
 from ..strategies import Happening
 from ..testing import SimulatedCluster, simulated_cluster
-from .virtual_time import BusyLoopDetector, call_seeded, time_module_following
+from .virtual_loop import VirtualLoop
+from .virtual_time import call_seeded
 
 StateT = TypeVar("StateT")
 
 _MAX_STEP: Final = 0.5
 """The maximum time between two checks, in seconds. An invariant can depend on the time alone."""
 
-_CONTROL_FLOW: Final = (trio.Cancelled, KeyboardInterrupt, GeneratorExit, BaseExceptionGroup)
+_MAX_CLEANUP_TIME: Final = 300
+"""The seconds that the application has to exit, in addition to `settle_time`. A `Cpg` can take 125."""
+
+_CONTROL_FLOW: Final = (trio.Cancelled, KeyboardInterrupt, GeneratorExit)
 
 _REACTION_TIME: Final = 17
 """The part of the default `settle_time` that doesn't depend on corosync's timeouts, in seconds."""
@@ -53,7 +56,9 @@ def check_application(
 
     The cluster detects failures and reconnects as slowly as a real one, but in virtual time. The clocks of
     trio, `time.time` and `time.monotonic` all follow that time. The same arguments give the same run, with or
-    without hypothesis. A run has three phases:
+    without hypothesis, unless threads race with each other or with a task.
+
+    A run has three phases:
 
     1. The application starts on a healthy cluster, and has `settle_time` to connect to a daemon and to make
        `eventually` hold. If there is no `eventually`, or it already holds for the initial state, the
@@ -68,8 +73,8 @@ def check_application(
 
     Args:
         application: An async function, called as `application(node, address, state)` once for each node. It
-            keeps running while its daemon is down. It must not wait for threads, processes or real I/O,
-            because the clock jumps whenever all tasks are blocked.
+            keeps running while its daemon is down, and is cancelled at the end. The clock waits for its
+            threads, but not for processes or real I/O.
         config: The cluster's configuration.
         schedule: A case from `strategies.happenings`, or your own events.
         state_factory: Creates the object in which the application records what it does, such as `set` or a
@@ -81,12 +86,13 @@ def check_application(
             partitioned.
         settle_time: How many seconds the application may take to start, or to react to a settled cluster.
             The default is enough for the lock of `run_while_quorate`: the token and consensus timeouts and
-            both timeouts of a quorum device, plus 17 seconds. That is 25 seconds for three nodes.
+            both timeouts of a quorum device, plus 17 seconds. That is 25 seconds for three nodes. With a
+            `Lease`, add the time of its takeover: pass 120 if all timeouts have their defaults.
 
     Raises:
         AssertionError: If an invariant fails.
-        RuntimeError: If the application does nothing, which means that nothing was tested, or if it is in a
-            busy loop.
+        RuntimeError: If the application does nothing, which means that nothing was tested. Also if it keeps
+            time from passing, with a busy loop, a blocking call or a thread, or doesn't exit when cancelled.
         TypeError: If an argument has the wrong type, or an invariant returns a value.
         ValueError: If `settle_time` or an event is invalid.
     """
@@ -101,7 +107,12 @@ def check_application(
     run = _Run(check)
     call_seeded(run.run)
     if run.failure is not None:
-        raise run.failure
+        context = run.failure.__context__
+        try:
+            raise run.failure
+        finally:
+            # If our caller is handling an exception, `raise` has put that in place of the real context.
+            run.failure.__context__ = context
 
 
 @dataclass(frozen=True)
@@ -167,6 +178,13 @@ def _is_changing(model: Cluster) -> bool:
     return any(Timer.LAST_MAN_STANDING in node.effects.deadlines for node in running)
 
 
+def _is_control_flow(error: BaseException) -> bool:
+    """Return whether `error` is not a failure. We can't go by `Exception`, because of `pytest.fail`."""
+    if isinstance(error, BaseExceptionGroup):
+        return error.subgroup(_CONTROL_FLOW) is not None
+    return isinstance(error, _CONTROL_FLOW)
+
+
 class _Run(Generic[StateT]):
     """One run of a check. All times are in seconds since the application started."""
 
@@ -174,8 +192,10 @@ class _Run(Generic[StateT]):
         self.failure: BaseException | None = None
         """The first exception, with its note."""
         self._check = check
-        self._clock = MockClock()
+        self._loop = VirtualLoop(self._pass_token, self._on_blocking_call)
         self._scope = trio.CancelScope()
+        # The cancel scope of each node's application, until the application exits.
+        self._applications: dict[int, trio.CancelScope] = {}
         self._history: list[tuple[float, Happening]] = []
         self._settled_at = 0.0
         self._was_changing = False
@@ -183,39 +203,79 @@ class _Run(Generic[StateT]):
         self._state: StateT
 
     def run(self) -> None:
-        with time_module_following(self._clock):
-            trio.run(self._main, clock=self._clock, instruments=[BusyLoopDetector(self._on_busy_loop)])
+        self._loop.run(self._main)
 
     async def _main(self) -> None:
+        # The applications can outlive the cluster, so that we can close it even if they never exit.
+        with collapse_exception_group(alike=True):
+            async with trio.open_nursery() as nursery:
+                try:
+                    await self._run_cluster(nursery)
+                finally:
+                    # Losing its daemon ends most of the waits that an application can be stuck in.
+                    await self._stop_applications()
+                    if self._applications:
+                        await self._loop.abandon()
+
+    async def _run_cluster(self, application_nursery: trio.Nursery) -> None:
         config = self._check.config
         async with simulated_cluster(config=config, detection_delay=True) as self._cluster:
             self._cluster.model._delay_links()
+            self._cluster.model._hold_cpg_multicasts()
             with collapse_exception_group(alike=True):
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(self._cluster.keep_time)
-                    await self._run_applications()
-                    nursery.cancel_scope.cancel()
-
-    async def _run_applications(self) -> None:
-        with collapse_exception_group(alike=True), self._scope:
-            async with trio.open_nursery() as nursery:
-                try:
-                    with self._reporting("The check"):
-                        await self._start_up(nursery)
+                    with self._scope, self._reporting("The check"):
+                        await self._start_up(application_nursery)
                         await self._follow_schedule()
                         await self._wind_down()
-                finally:
-                    # The application may need time to clean up.
-                    self._clock.autojump_threshold = 0
-                self._scope.cancel()
+                    await self._stop_applications()
+                    nursery.cancel_scope.cancel()
 
     async def _run_application(self, node: int) -> None:
         __tracebackhide__ = True
-        with self._reporting(f"The application on node {node}"), collapse_exception_group(levels=math.inf):
-            call = self._check.application(node, self._cluster.address(node), self._state)
-            if not inspect.isawaitable(call):
-                raise TypeError(f"application must be an async function, but it returned {call!r}")
-            await call
+        try:
+            with (
+                self._reporting(f"The application on node {node}"),
+                collapse_exception_group(levels=math.inf),
+                self._applications[node],
+            ):
+                call = self._check.application(node, self._cluster.address(node), self._state)
+                if not inspect.isawaitable(call):
+                    raise TypeError(f"application must be an async function, but it returned {call!r}")
+                await call
+        finally:
+            del self._applications[node]
+
+    async def _stop_applications(self) -> None:
+        """Cancel the applications, and give them time to clean up. Report any that don't exit."""
+        for scope in self._applications.values():
+            scope.cancel()
+        with trio.CancelScope(shield=True), self._reporting("The check"):
+            try:
+                await self._wait_for_exit()
+            except RuntimeError as error:
+                if not self._applications:
+                    raise
+                raise self._exit_error() from error
+            if self._applications:
+                raise self._exit_error()
+
+    async def _wait_for_exit(self) -> None:
+        end = self._now() + self._check.settle_time + _MAX_CLEANUP_TIME
+        while self._applications:
+            await self._loop.wait_until_idle()
+            delay = self._loop.time_to_next_deadline()
+            if not self._applications or delay == math.inf or self._now() >= end:
+                return
+            self._loop.jump(delay)
+
+    def _exit_error(self) -> RuntimeError:
+        return RuntimeError(
+            f"the application on node {min(self._applications)} did not exit when it was cancelled at the "
+            "end of the run; give shielded cleanup a timeout, because a daemon can be paused or down. Also "
+            "re-raise trio.Cancelled, and let the threads that the application waits for return"
+        )
 
     # The three phases
 
@@ -223,6 +283,7 @@ class _Run(Generic[StateT]):
         self._state = self._check.state_factory()  # It may read a clock.
         eventually_needs_application = not self._eventually_holds()
         for node in self._check.config.nodeids:
+            self._applications[node] = trio.CancelScope()
             nursery.start_soon(self._run_application, node)
         if eventually_needs_application:
             await self._wait_for_eventually()
@@ -272,7 +333,7 @@ class _Run(Generic[StateT]):
     async def _changes_state(self) -> bool:
         """Let the application run, and return whether it changes the state. The invariants may do so too."""
         before = copy.deepcopy(self._state)
-        await wait_all_tasks_blocked()
+        await self._loop.wait_until_idle()
         return self._state != before
 
     async def _follow_schedule(self) -> None:
@@ -296,12 +357,15 @@ class _Run(Generic[StateT]):
     # Time and events
 
     def _now(self) -> float:
-        return self._clock.current_time()
+        return self._loop.now()
 
     def _step(self, end: float) -> None:
         """Move the clock to the next deadline, but not beyond `end`."""
-        next_deadline = trio.lowlevel.current_statistics().seconds_to_next_deadline
-        self._clock.jump(max(min(next_deadline, end - self._now(), _MAX_STEP), 0))
+        self._loop.jump(min(self._loop.time_to_next_deadline(), end - self._now(), _MAX_STEP))
+
+    def _pass_token(self) -> bool:
+        """Deliver cpg messages. We wait until all tasks have sent theirs, so that the messages can race."""
+        return self._cluster._engine._pass_token()
 
     async def _settle(self) -> None:
         while self._now() < (end := self._settled_at + self._check.settle_time):
@@ -325,27 +389,32 @@ class _Run(Generic[StateT]):
     async def _observe(self) -> None:
         """Let all tasks run until they are blocked, and check the invariants."""
         __tracebackhide__ = True
-        await wait_all_tasks_blocked()
+        # A state that lasts while a thread works takes no virtual time, but it does take time.
+        await self._loop.wait_until_idle(while_threads_work=self._check_always)
         is_changing = _is_changing(self._cluster.model)
         if is_changing or self._was_changing:
             self._settled_at = self._now()
         self._was_changing = is_changing
 
         settle_time = self._check.settle_time
-        with self._reporting("`always`"):
-            self._call("always", self._check.always)
+        self._check_always()
         if self._now() >= self._settled_at + settle_time and not self._missing_repairs():
             with self._reporting(f"`eventually` (with settle_time={settle_time:g})"):
                 self._call("eventually", self._check.eventually)
         await trio.lowlevel.checkpoint_if_cancelled()
 
+    def _check_always(self) -> None:
+        __tracebackhide__ = True
+        with self._reporting("`always`"):
+            self._call("always", self._check.always)
+
     def _eventually_holds(self) -> bool:
         try:
             self._call("eventually", self._check.eventually)
-        except _CONTROL_FLOW:
-            raise
-        except BaseException:  # The state may lack entries until the application has started.
-            return False
+        except BaseException as error:
+            if _is_control_flow(error):
+                raise
+            return False  # The state may lack entries until the application has started.
         return True
 
     def _call(self, name: str, invariant: Callable[[StateT, SimulatedCluster], object] | None) -> None:
@@ -358,8 +427,7 @@ class _Run(Generic[StateT]):
 
     # Failures
 
-    def _on_busy_loop(self) -> None:
-        error = RuntimeError("the application is in a busy loop, so virtual time cannot pass; add a sleep")
+    def _on_blocking_call(self, error: RuntimeError) -> None:
         self._fail(error, "The check")
 
     @contextlib.contextmanager
@@ -368,8 +436,7 @@ class _Run(Generic[StateT]):
         try:
             yield
         except BaseException as error:
-            # `pytest.fail` raises an exception that is not an `Exception`.
-            if not isinstance(error, Exception) and isinstance(error, _CONTROL_FLOW):
+            if _is_control_flow(error):
                 raise
             self._fail(error, subject)
 

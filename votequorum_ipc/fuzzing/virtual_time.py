@@ -1,4 +1,4 @@
-"""Runs a trio program in virtual time, and reproducibly."""
+"""Makes the clocks and the random numbers of a trio program reproducible."""
 
 from __future__ import annotations
 
@@ -19,9 +19,6 @@ virtual deadline never fires. The watchdog of `run_while_quorate` would otherwis
 
 _WALL_TIME: Final = 1.8e9
 """Where the system clock starts, in seconds since the Epoch. It is fixed so that runs are reproducible."""
-
-_MAX_ITERATIONS: Final = 50_000
-"""If trio's loop runs this often while no time passes, the program is in a busy loop."""
 
 
 @contextlib.contextmanager
@@ -53,24 +50,6 @@ def time_module_following(clock: trio.abc.Clock) -> Iterator[None]:
             yield
         finally:
             thread = None  # A module that was imported in the meantime may keep our functions.
-
-
-class BusyLoopDetector(trio.abc.Instrument):
-    """Calls `on_busy_loop` if tasks stay runnable for so long that virtual time will never advance."""
-
-    def __init__(self, on_busy_loop: Callable[[], None]) -> None:
-        self._on_busy_loop = on_busy_loop
-        self._now = 0.0
-        self._iterations = 0
-
-    def before_io_wait(self, timeout: float) -> None:
-        now = trio.current_time()
-        if now != self._now:
-            self._now = now
-            self._iterations = 0
-        self._iterations += 1
-        if self._iterations == _MAX_ITERATIONS:
-            self._on_busy_loop()
 
 
 def call_seeded(function: Callable[[], None]) -> None:

@@ -1,0 +1,280 @@
+"""`check_application` with applications that use threads."""
+
+from __future__ import annotations
+
+import concurrent.futures
+import contextlib
+import functools
+import logging.handlers
+import queue
+import threading
+import time
+
+import pytest
+import trio
+
+from votequorum_ipc import CsError, blocking, cluster_status, run_while_quorate
+from votequorum_ipc.fuzzing import check_application, virtual_loop
+from votequorum_ipc.qdevice import Lease, run_qdevice
+from votequorum_ipc.strategies import Happening
+from votequorum_ipc.testing import DeviceConfig, configuration
+
+WORK_TIME = 0.05
+"""Long enough for a whole run to pass if the clock doesn't wait."""
+
+
+def check(function, *schedule, always=lambda state, cluster: None):
+    """Run `function(address, state)` on a single node."""
+
+    async def application(node, address, state):
+        await cluster_status(address)
+        state.add("started")
+        await function(address, state)
+
+    check_application(
+        application, configuration(1), schedule, state_factory=set, always=always, settle_time=5
+    )
+
+
+async def poll(is_done):
+    while not is_done():
+        await trio.sleep(0.25)
+
+
+async def sleep_in_trio_thread():
+    await trio.to_thread.run_sync(time.sleep, WORK_TIME)
+
+
+async def sleep_with_timeout():
+    with trio.fail_after(1):
+        await trio.to_thread.run_sync(threading.Event().wait, WORK_TIME, abandon_on_cancel=True)
+
+
+async def sleep_in_plain_thread():
+    thread = threading.Thread(target=time.sleep, args=[WORK_TIME])
+    thread.start()
+    await poll(lambda: not thread.is_alive())
+
+
+async def sleep_in_nested_thread():
+    def delegate():
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            pool.submit(time.sleep, WORK_TIME)
+
+    await trio.to_thread.run_sync(delegate)
+
+
+async def wait_for_timer():
+    done = trio.Event()
+    threading.Timer(WORK_TIME, trio.lowlevel.current_trio_token().run_sync_soon, [done.set]).start()
+    await done.wait()
+
+
+@pytest.mark.parametrize(
+    "work",
+    [sleep_in_trio_thread, sleep_with_timeout, sleep_in_plain_thread, sleep_in_nested_thread, wait_for_timer],
+)
+def test_clock_waits_for_thread(work):
+    finished_at = []
+
+    async def measure(address, state):
+        await work()
+        finished_at.append(trio.current_time())
+
+    check(measure)
+    assert finished_at in ([0], [0.25])
+
+
+def test_clock_waits_for_short_threads():
+    """A thread can finish at any point between trio's last poll and our look at the threads."""
+    finished_at = []
+
+    async def measure(address, state):
+        token = trio.lowlevel.current_trio_token()
+        for _ in range(100):
+            await trio.to_thread.run_sync(int)
+            done = trio.Event()
+            threading.Timer(0.00001, token.run_sync_soon, [done.set]).start()
+            await done.wait()
+            finished_at.append(trio.current_time())
+            await trio.sleep(1 / 32)
+
+    check(measure)
+    assert finished_at == [step / 32 for step in range(100)]
+
+
+def test_clock_waits_for_pool_of_earlier_run():
+    finished_at = []
+
+    async def measure(address, state):
+        await poll(pool.submit(time.sleep, WORK_TIME).done)
+        finished_at.append(trio.current_time())
+
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        check(measure)
+        check(measure)
+    assert len(finished_at) == 2
+    assert max(finished_at) <= 0.25
+
+
+def test_state_during_thread_is_checked():
+    """The thread waits for the invariant, so the result doesn't depend on its speed."""
+    seen = threading.Event()
+
+    async def write(address, state):
+        await trio.sleep(1)
+        state.add("writing")
+        await trio.to_thread.run_sync(seen.wait, 60)
+        state.discard("writing")
+
+    def never_writes(state, cluster):
+        if "writing" in state:
+            seen.set()
+            raise AssertionError
+
+    with pytest.raises(AssertionError):
+        check(write, always=never_writes)
+
+
+def test_thread_can_wait_for_virtual_time():
+    finished_at = []
+
+    async def measure(address, state):
+        await trio.to_thread.run_sync(trio.from_thread.run, trio.sleep, 3)
+        finished_at.append(trio.current_time())
+
+    check(measure)
+    assert finished_at == [3]
+
+
+def test_idle_worker_is_no_error():
+    handled_at = []
+
+    async def delegate(address, state):
+        jobs = queue.Queue()
+
+        def work():
+            while jobs.get():
+                time.sleep(WORK_TIME)
+                handled_at.append(trio.from_thread.run_sync(trio.current_time))
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(trio.to_thread.run_sync, work)
+            try:
+                await trio.sleep(2)
+                jobs.put(True)
+                await trio.sleep_forever()
+            finally:
+                jobs.put(False)
+
+    check(delegate)
+    assert handled_at == [2]
+
+
+def test_log_listener_is_no_error():
+    listener = logging.handlers.QueueListener(queue.SimpleQueue())
+
+    async def listen(address, state):
+        listener.start()
+
+    check(listen)
+    listener.stop()
+
+
+def test_blocking_client_works_in_thread():
+    lost_at = []
+
+    def follow(address):
+        with contextlib.suppress(CsError), blocking.Quorum.initialize(address=address, timeout=60) as quorum:
+            quorum.trackstart()
+            quorum.dispatch()
+
+    async def measure(address, state):
+        await trio.to_thread.run_sync(follow, address)
+        lost_at.append(trio.current_time())
+
+    check(measure, Happening("kill", (1,)))
+    assert lost_at == [pytest.approx(5, abs=0.1)]
+
+
+@pytest.fixture
+def ticker(monkeypatch):
+    """A thread that is never idle. The test must start it."""
+    monkeypatch.setattr(virtual_loop, "_MAX_THREAD_TIME", 0.2)
+    stop = threading.Event()
+    thread = threading.Thread(target=stop.wait, args=[300], name="ticker")
+    yield thread
+    stop.set()
+    thread.join()
+
+
+def test_endless_thread_fails(ticker):
+    async def start(address, state):
+        ticker.start()
+
+    with pytest.raises(RuntimeError, match=r"threads that keep working.*'ticker'.*replace them"):
+        check(start)
+
+
+def test_earlier_thread_is_ignored(ticker):
+    async def stay(address, state):
+        await trio.sleep_forever()
+
+    ticker.start()
+    check(stay)
+
+
+TWO_NODES = configuration(2, {"device": DeviceConfig()})
+
+
+def record_lease_holders(directory, fault):
+    """Run the lock on top of a `Lease`, and return when each node got the lock."""
+    terms = []
+
+    async def serve(node, address, holders):
+        async def work():
+            terms.append((node, trio.current_time()))
+            holders.add(node)
+            try:
+                await trio.sleep_forever()
+            finally:
+                holders.discard(node)
+
+        await trio.sleep(node - 1)  # Node 1 gets the lease and the lock.
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(functools.partial(run_qdevice, "disk", Lease(directory), address=address))
+            await run_while_quorate(work, lock="service", address=address)
+
+    def at_most_one(holders, cluster):
+        assert len(holders) <= 1
+
+    def has_holder(holders, cluster):
+        assert any(cluster.has_quorum(node) for node in holders)
+
+    invariants = {"always": at_most_one, "eventually": has_holder}
+    check_application(serve, TWO_NODES, [fault], state_factory=set, settle_time=120, **invariants)
+    return terms
+
+
+@pytest.mark.slow
+@pytest.mark.extended
+def test_lease_directory_replays(tmp_path_factory):
+    """This also tests the `settle_time` that the reference recommends."""
+    fault = Happening("pause", (1,))
+    terms = record_lease_holders(tmp_path_factory.mktemp("lease"), fault)
+    assert [node for node, _ in terms] == [1, 2]
+    assert record_lease_holders(tmp_path_factory.mktemp("lease"), fault) == terms
+
+
+def test_lease_directory_votes(tmp_path):
+    async def vote(node, address, state):
+        await run_qdevice("disk", Lease(tmp_path), address=address)
+
+    def one_side_has_quorum(state, cluster):
+        assert list(tmp_path.iterdir())
+        if cluster.model.partitions() != [(1, 2)]:
+            assert cluster.has_quorum(1) != cluster.has_quorum(2)
+
+    invariants = {"always": lambda state, cluster: None, "eventually": one_side_has_quorum}
+    schedule = [Happening("advance", (3,)), Happening("partition", ((1,),))]
+    check_application(vote, TWO_NODES, schedule, state_factory=set, settle_time=5, **invariants)
