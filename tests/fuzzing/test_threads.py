@@ -6,6 +6,7 @@ import concurrent.futures
 import contextlib
 import functools
 import logging.handlers
+import os
 import queue
 import threading
 import time
@@ -266,7 +267,9 @@ def test_lease_directory_replays(tmp_path_factory):
     assert record_lease_holders(tmp_path_factory.mktemp("lease"), fault) == terms
 
 
-def test_lease_directory_votes(tmp_path):
+def test_lease_directory_votes(tmp_path, monkeypatch):
+    monkeypatch.setattr(os, "fsync", lambda fd: time.sleep(WORK_TIME))
+
     async def vote(node, address, state):
         await run_qdevice("disk", Lease(tmp_path), address=address)
 
