@@ -5,8 +5,9 @@ from __future__ import annotations
 import math
 
 import pytest
+import trio
 
-from votequorum_ipc._util.exception_groups import collapse_exception_group
+from votequorum_ipc._util.exception_groups import collapse_exception_group, preserve_exception_group
 
 INNER = KeyError("inner")
 ONE = ExceptionGroup("one", [INNER])
@@ -45,3 +46,29 @@ def test_cause_is_preserved() -> None:
         raise ExceptionGroup("of a nursery", [error])
     assert caught.value.__cause__ is cause
     assert caught.value.__suppress_context__
+
+
+async def raise_in_nursery(group: BaseExceptionGroup, *tasks) -> None:
+    with preserve_exception_group() as record_original, collapse_exception_group():
+        async with trio.open_nursery() as nursery:
+            for task in tasks:
+                nursery.start_soon(task)
+            with record_original():
+                raise group
+
+
+async def test_own_group_is_not_copied() -> None:
+    group = ExceptionGroup("own", [KeyError()])
+    with pytest.raises(ExceptionGroup) as caught:
+        await raise_in_nursery(group)
+    assert caught.value is group
+
+
+async def test_own_group_hides_no_other_error() -> None:
+    async def fail() -> None:
+        raise ValueError
+
+    with pytest.raises(ExceptionGroup) as caught:
+        await raise_in_nursery(ExceptionGroup("own", [KeyError()]), fail)
+    assert caught.group_contains(KeyError)
+    assert caught.group_contains(ValueError)

@@ -4,14 +4,24 @@ from __future__ import annotations
 
 import contextlib
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from typing import NoReturn
+
+
+def reraise(error: BaseException) -> NoReturn:
+    """Raise an exception again. `raise error` would replace its `__context__` if another is being handled."""
+    context = error.__context__
+    try:
+        raise error
+    finally:
+        error.__context__ = context
 
 
 @contextlib.contextmanager
 def collapse_exception_group(levels: float = 1, *, alike: bool = False) -> Iterator[None]:
     """If the block raises a group with a single exception in it, raise that exception instead.
 
-    The exception's `__cause__` is preserved. A `trio.Cancelled` next to an error doesn't count, and is
+    The exception keeps its cause and its context. A `trio.Cancelled` next to an error doesn't count, and is
     dropped: trio raises it again at the next checkpoint.
 
     Args:
@@ -34,7 +44,39 @@ def collapse_exception_group(levels: float = 1, *, alike: bool = False) -> Itera
             levels -= 1
         if error is group:
             raise
-        raise error from error.__cause__
+        reraise(error)
+
+
+@contextlib.contextmanager
+def preserve_exception_group() -> Iterator[Callable[[], contextlib.AbstractContextManager[None]]]:
+    """Let the program's own exception group pass through an internal nursery unchanged.
+
+    trio replaces the group with a copy, whose traceback omits the `__context__`. Use this outside of
+    `collapse_exception_group`, and run the program's code in a `with` block of the function that it yields.
+    """
+    original: BaseException | None = None
+
+    @contextlib.contextmanager
+    def record_original() -> Iterator[None]:
+        nonlocal original
+        try:
+            yield
+        except BaseExceptionGroup as group:
+            original = group
+            raise
+
+    try:
+        yield record_original
+    except BaseExceptionGroup as group:
+        if original is not None and _leaves(original) == _leaves(group):
+            reraise(original)
+        raise
+
+
+def _leaves(error: BaseException) -> list[BaseException]:
+    if isinstance(error, BaseExceptionGroup):
+        return [leaf for member in error.exceptions for leaf in _leaves(member)]
+    return [error]
 
 
 def _is_cancellation(error: BaseException) -> bool:

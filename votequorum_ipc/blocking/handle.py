@@ -12,6 +12,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from typing import Any, Generic, Self, TypeVar
 
 from .._runtime.blocking_backend import close_blocking, run_blocking, timeout_error
+from .._util.exception_groups import reraise
 from ..errors import Timeout
 from ..handle import Handle as AsyncHandle
 from ..types import DispatchFlags
@@ -187,7 +188,7 @@ class Handle(Generic[EventT]):
             run_blocking(coroutine, timeout, self._lock, self._dispatch_timeout)
         except RuntimeError as error:
             if isinstance(error.__cause__, StopIteration):
-                raise error.__cause__ from None  # a callback raised it, and a coroutine can't pass it on
+                reraise(error.__cause__)  # a callback raised it, and a coroutine can't pass it on
             raise
 
     def fileno(self) -> int:
