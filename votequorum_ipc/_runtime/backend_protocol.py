@@ -6,7 +6,7 @@ The rest of the library is written only once, as coroutines that do all their wa
 from __future__ import annotations
 
 import select
-from collections.abc import Callable, Coroutine, Hashable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Hashable, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from typing import TYPE_CHECKING, Any, Final, Protocol, Self
 
@@ -104,6 +104,13 @@ class Backend(Protocol):
 
         If the caller is cancelled in the meantime, the cancellation is delivered after the function returns.
         An exception from the function comes first.
+        """
+
+    async def isolated(self, function: Callable[[], Awaitable[None]]) -> None:
+        """Run an async function, so that the cancellations that it uses internally can't affect the caller.
+
+        If the caller is cancelled, so is the function, and this method waits for it to finish. It then raises
+        the function's exception, or else the cancellation, even if the function has swallowed it.
         """
 
     def is_error_in_flight(self) -> bool:

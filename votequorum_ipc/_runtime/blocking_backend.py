@@ -17,7 +17,7 @@ import select
 import sys
 import threading
 import time
-from collections.abc import Callable, Coroutine, Hashable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Hashable, Sequence
 from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
@@ -504,6 +504,9 @@ class BlockingBackend:
             await function()
         finally:
             run.scope = outer_scope
+
+    async def isolated(self, function: Callable[[], Awaitable[None]]) -> None:
+        await function()
 
     def is_error_in_flight(self) -> bool:
         return sys.exception() is not None

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from typing import Any, TypeVar
 
-from .._util.exception_groups import collapse_exception_group
+from .._util.exception_groups import collapse_exception_group, preserve_exception_group
 from .backend import current
 from .backend_protocol import INFINITY
 
@@ -23,19 +23,26 @@ BackgroundTask = Callable[[Callable[[], object]], Coroutine[Any, Any, None]]
 async def run_with_background_task(work: Callable[[], Awaitable[T]], background: BackgroundTask) -> T | None:
     """Run `work` while `background` runs in another task, then cancel that task.
 
-    If either function raises an exception, it propagates to the caller.
+    If either function raises an exception, it propagates to the caller. `work` may run the program's own
+    code; see `Backend.isolated`.
 
     Returns:
         The result of `work`, or None if `background` cancelled `work`.
     """
     backend = current()
-    result = None
-    with collapse_exception_group():
+    result: T | None = None
+
+    async def run_work() -> None:
+        nonlocal result
+        # If `background` started any earlier, it could cancel `work` before its first step.
+        start(background, scope.cancel)
+        result = await work()
+
+    with preserve_exception_group() as record_original, collapse_exception_group():
         async with backend.tasks() as (start, cancel):
             scope: Any = backend.move_on_after(INFINITY)
-            with scope:
-                start(background, scope.cancel)
-                result = await work()
+            with scope, record_original():
+                await backend.isolated(run_work)
             cancel()
     return result
 

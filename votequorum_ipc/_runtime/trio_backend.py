@@ -90,6 +90,9 @@ class TrioBackend:
         with trio.CancelScope(shield=True):
             await function()
 
+    async def isolated(self, function: Callable[[], Awaitable[None]]) -> None:
+        await function()
+
     def is_error_in_flight(self) -> bool:
         return sys.exception() is not None
 
