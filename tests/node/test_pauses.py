@@ -238,6 +238,20 @@ async def test_simulated_pause_stats_match_corosync(start_daemon):
         assert values["stats.schedmiss.0.timestamp"] >= int(resumed_at * 1000)
 
 
+async def test_idle_ring_is_trusted_after_clock_step(start_daemon, monkeypatch):
+    """The record of an old pause lies in the future, and corosync holds the token for over two minutes."""
+    old_pause = SchedulingMiss(int(time.time() + 3600) * 1000, 1_000_000)
+    on_misses = PauseDetector.on_misses
+    monkeypatch.setattr(
+        PauseDetector, "on_misses", lambda self, _, *args: on_misses(self, [old_pause], *args)
+    )
+    daemon = start_daemon(Config(totem={"token": 900_000}))
+    with daemon.namespace(), trio.fail_after(DEADLINE):
+        for _ in range(2):  # The token may still be circulating after startup.
+            async with watch_quorum(patience=DEADLINE) as watcher:
+                assert (await watcher.current()).quorate
+
+
 async def test_resumed_node_does_not_report_stale_quorum(start_cluster):
     """The node is paused before it is isolated, so a token is usually waiting when it resumes."""
     cluster = start_cluster(Config(nodes=(Node(1), Node(2), Node(3))))

@@ -213,7 +213,42 @@ async def test_probe_from_before_pause_does_not_count(autojump_clock, five):
         nursery.cancel_scope.cancel()
 
 
+async def test_waking_the_token_proves_nothing(autojump_clock, five):
+    """The join that should make the token move completes, but the token isn't counted until much later."""
+    five.set_statistic(5, TOKEN_COUNT, 1)
+    five.schedule_miss(5, 20)
+    async with watch_quorum(five.address(5)) as watcher, trio.open_nursery() as nursery:
+        await assert_pending(watcher)
+        await trio.sleep(1)
+        pause_minority(five)
+        nursery.start_soon(retransmit_token, five)
+        await assert_pending(watcher)
+        nursery.cancel_scope.cancel()
+
+
+async def test_broken_ring_gets_one_join_after_pause(autojump_clock, five):
+    pause_minority(five)
+    async with Cmap.initialize(map="stats", address=five.address(5)) as statistics:
+        async with watch_quorum(five.address(5)) as watcher:
+            await assert_pending(watcher)
+            assert await statistics.keys(CPG_CLIENTS)
+            with mock.patch.object(TokenProbe, "_connect", side_effect=AssertionError):
+                await assert_pending(watcher)
+        await trio.testing.wait_all_tasks_blocked()
+        assert not await statistics.keys(CPG_CLIENTS)
+
+
 # --- No false alarms ---
+
+
+async def test_joins_end_after_pause(autojump_clock, five):
+    pause_minority(five)
+    async with watch_quorum(five.address(5)) as watcher:
+        await assert_pending(watcher)
+        five.settle()
+        assert (await watcher.current()).state is QuorumState.NOT_QUORATE
+        async with Cmap.initialize(map="stats", address=five.address(5)) as statistics:
+            assert not await statistics.keys(CPG_CLIENTS)
 
 
 @pytest.mark.usefixtures("with_or_without_cpg")

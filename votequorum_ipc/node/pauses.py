@@ -61,6 +61,11 @@ class PauseDetector:
         """The time from which the ring counts as intact, or None if nothing has proven that yet."""
         return self._proven_at if self._proven_at < math.inf else None
 
+    @property
+    def is_counting_tokens(self) -> bool:
+        """Whether the next token that arrives will count as a new one."""
+        return self._token_count is not None
+
     def on_misses(
         self, misses: Iterable[SchedulingMiss], now: float, wall_time: float, failover: FailoverTimes
     ) -> None:

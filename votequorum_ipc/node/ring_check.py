@@ -78,10 +78,15 @@ class RingCheck:
         """Whether totem has started a recovery since we first saw the ring."""
         self._needs_probe = False
         self._probe = TokenProbe(services)
+        self._wakeup = TokenProbe(services)
+        """A join that only makes the token move. It proves nothing, because it may predate another pause."""
 
     async def aclose(self) -> None:
         """Close the connection of a pending probe."""
-        await self._probe.aclose()
+        try:
+            await self._probe.aclose()
+        finally:
+            await self._wakeup.aclose()
 
     async def is_intact(self, ring_id: RingId, failover: FailoverTimes) -> bool:
         """Return True, unless the statistics show a lost token, a pause, or that the next ring is forming."""
@@ -103,6 +108,10 @@ class RingCheck:
             token_count = await self._read_counter(_TOKEN_COUNT_KEY)
             self.pauses.on_ring(ring_id, token_count, steady_time())
             is_suspect = not await self._wait_until_trusted()
+        if is_suspect and self.pauses.is_counting_tokens:
+            await self._wake_token()
+        else:
+            await self._wakeup.reset()
 
         has_token = await self._has_token(values.get(_TOKEN_AGE_KEY), failover)
         self.has_lost_token = has_token is False
@@ -149,6 +158,16 @@ class RingCheck:
         self._has_left_ring = False
         await self._probe.reset()
         return True
+
+    async def _wake_token(self) -> None:
+        """Give the ring a message to send. An idle ring holds its token for about a fifth of the timeout."""
+        try:
+            if await self._wakeup.has_seen_token():
+                await self._wakeup.reset()
+        except BadHandle:
+            raise
+        except CsError:
+            pass  # Without cpg, we have to wait for the token.
 
     async def _wait_until_trusted(self) -> bool:
         """Return whether the ring can be trusted. If that is only a matter of a moment, wait for it."""
