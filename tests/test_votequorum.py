@@ -180,6 +180,13 @@ async def test_out_of_range_vote_is_rejected(any_shm_daemon, vote):
             await vq.qdevice_poll("device", vote, RingId(1, 1))
 
 
+@pytest.mark.parametrize("ring_id", [None, 7, NodelistNotification(0, RingId(1, 1), (1,))])
+async def test_wrong_type_of_ring_id_is_explained(any_shm_daemon, ring_id):
+    async with Votequorum.initialize() as vq:
+        with pytest.raises(InvalidParam, match=r"ring_id must be a RingId.* latest NodelistNotification"):
+            await vq.qdevice_poll("device", True, ring_id)
+
+
 # --- events ---
 
 

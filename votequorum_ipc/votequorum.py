@@ -294,7 +294,7 @@ class Votequorum(Handle[VotequorumEvent]):
         Raises:
             MessageError: The ring id is outdated.
             NotExist: No device is registered.
-            InvalidParam: The device has a different name, or `cast_vote` is out of range.
+            InvalidParam: The device has a different name, or `cast_vote` or `ring_id` is invalid.
             Access: The configuration does not allow a quorum device.
         """
         try:
@@ -302,6 +302,13 @@ class Votequorum(Handle[VotequorumEvent]):
             vote = int.from_bytes(int(cast_vote).to_bytes(4), signed=True)
         except OverflowError:
             raise InvalidParam(f"cast_vote must be a uint32, got {cast_vote}") from None
+        try:
+            iter(ring_id)  # Any pair of integers will do.
+        except TypeError:
+            raise InvalidParam(
+                f"ring_id must be a RingId, got {ring_id!r}; call trackstart(), and pass the ring_id "
+                "attribute of the latest NodelistNotification"
+            ) from None
         await self._call(
             Call(
                 wire.QDEVICE_POLL,

@@ -192,7 +192,7 @@ class Votequorum(Handle[VotequorumEvent]):
         Raises:
             MessageError: The ring id is outdated.
             NotExist: No device is registered.
-            InvalidParam: The device has a different name, or `cast_vote` is out of range.
+            InvalidParam: The device has a different name, or `cast_vote` or `ring_id` is invalid.
             Access: The configuration does not allow a quorum device.
         """
         self._run(self._handle.qdevice_poll(name, cast_vote, ring_id), timeout)
