@@ -226,6 +226,15 @@ async def test_waking_the_token_proves_nothing(autojump_clock, five):
         nursery.cancel_scope.cancel()
 
 
+async def test_pause_is_reported_before_any_join(autojump_clock, five):
+    async with watch_quorum(five.address(5)) as watcher:
+        assert (await anext(watcher)).quorate
+        pause_minority(five)
+        await trio.sleep(1)
+        with mock.patch.object(TokenProbe, "_connect", side_effect=AssertionError):
+            assert isinstance((await anext(watcher)).error, BeingDecided)
+
+
 async def test_broken_ring_gets_one_join_after_pause(autojump_clock, five):
     pause_minority(five)
     async with Cmap.initialize(map="stats", address=five.address(5)) as statistics:

@@ -103,12 +103,14 @@ class RingCheck:
             misses = scheduling_misses(await self._read_statistics(SCHEDULING_MISS_KEYS))
         self.pauses.on_misses(misses, steady_time(), time.time(), failover)
         is_suspect = self.pauses.is_suspect(steady_time())
+        # The check that finds a pause must report it without waiting for cpg.
+        was_counting_tokens = self.pauses.is_counting_tokens
         if is_suspect:
             await self._doubt_ring()
             token_count = await self._read_counter(_TOKEN_COUNT_KEY)
             self.pauses.on_ring(ring_id, token_count, steady_time())
             is_suspect = not await self._wait_until_trusted()
-        if is_suspect and self.pauses.is_counting_tokens:
+        if is_suspect and was_counting_tokens:
             await self._wake_token()
         else:
             await self._wakeup.reset()
