@@ -319,12 +319,13 @@ async def test_second_cancellation_interrupts_cleanup(call):
 
 
 @in_asyncio
-@pytest.mark.parametrize("reverse", [False, True])
-async def test_cancelling_all_tasks_spares_cleanup(call, reverse):
+@pytest.mark.parametrize("caller_first", [False, True])
+async def test_cancelling_all_tasks_spares_cleanup(call, caller_first):
     """Shutdown handlers and `asyncio.run` cancel the function's task as well as the caller's."""
     service = Service()
     task = await service.start(call)
-    for each in sorted(asyncio.all_tasks() - {asyncio.current_task()}, key=id, reverse=reverse):
+    others = list(asyncio.all_tasks() - {asyncio.current_task(), task})
+    for each in [task, *others] if caller_first else [*others, task]:
         each.cancel()
     await asyncio.wait([task])
     assert task.cancelled()
