@@ -18,7 +18,7 @@ from typing import Final, Generic, TypeVar
 
 import trio
 
-from .._util.exception_groups import collapse_exception_group
+from .._util.exception_groups import collapse_exception_group, reraise
 from ..cluster import Cluster, ClusterConfig
 from ..cluster.effects import Timer
 from ..cluster.options import file_keys
@@ -107,12 +107,7 @@ def check_application(
     run = _Run(check)
     call_seeded(run.run)
     if run.failure is not None:
-        context = run.failure.__context__
-        try:
-            raise run.failure
-        finally:
-            # If our caller is handling an exception, `raise` has put that in place of the real context.
-            run.failure.__context__ = context
+        reraise(run.failure)
 
 
 @dataclass(frozen=True)
