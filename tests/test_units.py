@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import re
@@ -14,6 +15,8 @@ import socket
 import stat
 import subprocess
 import sys
+from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -22,8 +25,9 @@ from harness.host import ROOT
 from harness.waiting import DEADLINE
 from tests.cli.command import COMMAND, ENVIRONMENT, start
 from tests.running.support import Run
-from votequorum_ipc.testing import simulated_cluster_in_thread
+from votequorum_ipc.testing import DeviceConfig, simulated_cluster_in_thread
 
+QDEVICE = "contrib/votequorum-qdevice@.service"
 RUN = "contrib/votequorum-run@.service"
 MONITOR = "contrib/votequorum-monitor@.service"
 EXPORTER = "contrib/monitoring/votequorum-exporter.service"
@@ -60,6 +64,65 @@ def run_stop_post(hook: str, options: str, exit_code: str) -> str:
     with start(*arguments, stderr=subprocess.PIPE, more=variables) as process:
         assert process.stderr
         return process.stderr.read()
+
+
+@contextlib.contextmanager
+def watched(unit: str, directory: Path, *arguments: str) -> Iterator[Iterator[float]]:
+    """Run a command with a unit's watchdog. Yield the timeouts that its pings set, in seconds."""
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind(str(directory / "notify"))
+        manager.settimeout(DEADLINE)
+
+        def timeouts() -> Iterator[float]:
+            while True:
+                if found := re.search(rb"^WATCHDOG_USEC=(\d+)$", manager.recv(1000), re.MULTILINE):
+                    yield int(found[1]) / 1e6
+
+        microseconds = settings(unit)["WatchdogSec"] + "000000"
+        variables = {"NOTIFY_SOCKET": manager.getsockname(), "WATCHDOG_USEC": microseconds}
+        with start(*arguments, more=variables) as process:
+            try:
+                yield timeouts()
+            finally:
+                process.terminate()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("unit", "command"),
+    [
+        (RUN, "run --address {address} sleep 1000"),
+        (RUN, "run --address {address} --lock web sleep 1000"),
+        (QDEVICE, "qdevice run --address {address} --name disk --exec true --state-dir {directory}"),
+    ],
+    ids=["run", "lock", "qdevice"],
+)
+def test_watchdog_follows_token_timeout(unit: str, command: str, tmp_path: Path) -> None:
+    """The timeout is WatchdogSec + token + consensus + the device's timeout + 2 s."""
+    with simulated_cluster_in_thread(nodes=2, token=30_000, device=DeviceConfig()) as cluster:
+        arguments = command.format(address=cluster.address(1), directory=tmp_path).split()
+        with watched(unit, tmp_path, *arguments) as timeouts:
+            assert 20 + 30 + 36 + 10 + 2 in timeouts
+            cluster.reload(replace(cluster.config, token=100_000))
+            assert 20 + 100 + 120 + 10 + 2 in timeouts
+
+
+@pytest.mark.slow
+def test_watchdog_stays_long_without_corosync(tmp_path: Path) -> None:
+    """The command keeps running while corosync restarts, so a stall must not end it then either."""
+    with (
+        simulated_cluster_in_thread(nodes=2, token=30_000) as cluster,
+        watched(RUN, tmp_path, "run", "--address", cluster.address(1), "sleep", "1000") as timeouts,
+    ):
+        assert 88 in timeouts
+        cluster.kill(1)
+        assert [next(timeouts) for _ in range(3)] == [88, 88, 88]
+
+
+def test_device_starts_before_resource_managers() -> None:
+    """systemd stops units in the reverse order."""
+    managers = {"pacemaker.service", "pve-ha-crm.service", "pve-ha-lrm.service"}
+    assert managers <= set(settings(QDEVICE)["Before"].split())
 
 
 def test_stopping_run_sends_one_sigterm() -> None:

@@ -75,17 +75,19 @@ def test_watchdog_interval_parsing(environment: dict[str, str], interval: float 
     assert Notifier(environment).watchdog_interval == interval
 
 
-async def test_watchdog_pinged_twice_per_interval(
-    tmp_path: Path, autojump_clock: trio.testing.MockClock
+@pytest.mark.parametrize(("microseconds", "pings"), [("1000000", 5), ("20000000", 3)])
+async def test_watchdog_ping_rate(
+    tmp_path: Path, autojump_clock: trio.testing.MockClock, microseconds: str, pings: int
 ) -> None:
+    """Twice per interval, and at least once per second."""
     address = str(tmp_path / "notify")
     with notify_socket(address) as notifications:
         notifications.setblocking(False)
-        notifier = Notifier({"NOTIFY_SOCKET": address, "WATCHDOG_USEC": "10000000"})
-        with trio.move_on_after(12):
-            await notifier.keep_watchdog()
-        for _ in range(3):
-            assert receive_variables(notifications) == {"WATCHDOG": "1"}
+        notifier = Notifier({"NOTIFY_SOCKET": address, "WATCHDOG_USEC": microseconds})
+        with trio.move_on_after(2.2):
+            await notifier.keep_watchdog(lambda: 0)
+        for _ in range(pings):
+            assert receive_variables(notifications) == {"WATCHDOG": "1", "WATCHDOG_USEC": microseconds}
         with pytest.raises(BlockingIOError):
             notifications.recv(1)
 

@@ -88,6 +88,19 @@ cat >>/srv/events
 echo "hook: $QUORUM_CHANGE, $QUORUM_STATE${QUORUM_TIME:+, with time}" >>/srv/events
 """
 
+# Stands in for Pacemaker or Proxmox's HA services, which need quorum for as long as they take to stop.
+MANAGER_UNIT = """[Unit]
+PartOf=corosync.service
+After=corosync.service
+
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=true
+ExecStop=sh -c 'sleep 10; corosync-quorumtool -s && echo manager: %N stopped with quorum >>/srv/events'
+"""
+MANAGERS = ["pacemaker", "pve-ha-crm", "pve-ha-lrm"]
+
 RUN_SETTINGS = """COMMAND=/srv/service
 OPTIONS=--stop-within 80 --cleanup /srv/cleanup
 """
@@ -225,6 +238,33 @@ def test_run_cleans_up_if_killed_or_hung(guest: Guest, signal: str) -> None:
     guest.run("rm /run/hold-cleanup")
     wait_for_event(guest, "service: started")
     assert events(guest, "service", "cleanup") == [*CLEAN_STOP, "service: started"]
+
+
+def test_units_survive_tolerated_stall(guest: Guest) -> None:
+    """The stall is longer than WatchdogSec, but shorter than the timeouts of the device and its command."""
+    start(guest, RUN, "service: started")
+    for unit in (RUN, QDEVICE):
+        # The failover time is 10 s + 12 s + 60 s + 2 s.
+        wait_until(guest, f"systemctl show --value --property=WatchdogUSec {unit} | grep -x '1min 44s'")
+    pids = [show(guest, unit, "MainPID") for unit in (RUN, QDEVICE)]
+    guest.run(f"kill -STOP {' '.join(pids)}; sleep 25; kill -CONT {' '.join(pids)}")
+    assert [show(guest, unit, "MainPID") for unit in (RUN, QDEVICE)] == pids
+    assert events(guest, "service", "cleanup") == []
+
+
+def test_hung_device_is_restarted(guest: Guest) -> None:
+    hung = show(guest, QDEVICE, "MainPID")
+    guest.run(f"kill -STOP {hung}")
+    wait_until(guest, f"systemctl show --value --property=MainPID {QDEVICE} | grep -vx -e 0 -e {hung}")
+    wait_until(guest, "corosync-quorumtool -s")
+
+
+@pytest.mark.parametrize("manager", MANAGERS)
+def test_device_stops_after_manager(guest: Guest, manager: str) -> None:
+    """As in a shutdown, systemd stops both units in one transaction."""
+    guest.write(f"/run/systemd/system/{manager}.service", MANAGER_UNIT)
+    guest.run(f"systemctl daemon-reload; systemctl start {manager}; systemctl stop corosync")
+    assert events(guest, "manager") == [f"manager: {manager} stopped with quorum"]
 
 
 def test_run_leaves_no_orphans(guest: Guest) -> None:

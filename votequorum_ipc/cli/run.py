@@ -136,7 +136,7 @@ class _Runner:
 
         with trio.open_signal_receiver(*handled_signals) as signals:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._notifier.keep_watchdog)
+                nursery.start_soon(self._notifier.keep_watchdog, self._permit.failover_time)
                 with trio.CancelScope() as main_scope:
                     nursery.start_soon(self._handle_signals, signals, main_scope)
                     command = self._command

@@ -57,6 +57,7 @@ class Settings:
 
     def __init__(self, address: Address, server_uids: Collection[int] | None) -> None:
         self.timeouts = Timeouts()
+        self.failover = FailoverTimes.of({})
         self.model_missing = False
         """Whether quorum.device.model is known to be unset."""
         self.votes: ConfiguredVotes | None = None
@@ -77,11 +78,11 @@ class Settings:
         """Reread the settings if cmap is responding, and return the timeouts."""
         keys = await self._query(lambda cmap: cmap.get_all((*TIMEOUT_KEYS, _BARRIER)), _READ_TIMEOUT)
         if keys is not None:
-            times = FailoverTimes.of(keys)
+            self.failover = FailoverTimes.of(keys)
             defaults = Timeouts()
             self.timeouts = Timeouts(
-                timeout=times.device or defaults.timeout,
-                sync_timeout=times.decision or defaults.sync_timeout,
+                timeout=self.failover.device or defaults.timeout,
+                sync_timeout=self.failover.decision or defaults.sync_timeout,
             )
             self.model_missing = not keys.get(MODEL)
             self._barrier = keys.get(_BARRIER)

@@ -9,9 +9,13 @@ from __future__ import annotations
 import contextlib
 import os
 import socket
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from typing import Final
 
 import trio
+
+_MAX_PING_INTERVAL: Final = 1.0
+"""Each ping sets the watchdog's timeout, so this is how soon systemd learns of a new one, in seconds."""
 
 
 class Notifier:
@@ -20,7 +24,7 @@ class Notifier:
     def __init__(self, environment: Mapping[str, str] = os.environ) -> None:
         self._address = _parse_address(environment.get("NOTIFY_SOCKET", ""))
         self.watchdog_interval = _watchdog_interval(environment)
-        """The watchdog timeout in seconds, or None if the watchdog is disabled."""
+        """The unit's `WatchdogSec` in seconds, or None if the watchdog is disabled."""
 
     def notify(self, **variables: str) -> None:
         """Send variables such as `READY="1"` or `STATUS="votes"`. Line breaks in values become spaces."""
@@ -35,16 +39,20 @@ class Notifier:
             sock.setblocking(False)
             sock.sendto(message, self._address)
 
-    async def keep_watchdog(self) -> None:
-        """Keep pinging systemd's watchdog until cancelled.
+    async def keep_watchdog(self, failover_time: Callable[[], float]) -> None:
+        """Keep pinging systemd's watchdog until cancelled. If the watchdog is disabled, return immediately.
 
-        We send a ping every `watchdog_interval / 2` seconds. If the watchdog is disabled, this method returns
-        immediately.
+        The stall that a cluster tolerates depends on corosync.conf, so no fixed `WatchdogSec` suits all
+        clusters. We therefore add the failover time to it.
+
+        Args:
+            failover_time: Returns the most recently known `FailoverTimes.total`.
         """
         await trio.lowlevel.checkpoint()
         while self.watchdog_interval is not None:
-            self.notify(WATCHDOG="1")
-            await trio.sleep(self.watchdog_interval / 2)
+            timeout = self.watchdog_interval + failover_time()
+            self.notify(WATCHDOG="1", WATCHDOG_USEC=str(round(timeout * 1_000_000)))
+            await trio.sleep(min(self.watchdog_interval / 2, _MAX_PING_INTERVAL))
 
 
 def _parse_address(text: str) -> str | bytes | None:

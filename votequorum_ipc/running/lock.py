@@ -110,6 +110,9 @@ class LockPermit:
                 return permission
             await self._step()
 
+    def failover_time(self) -> float:
+        return self._contender.terms.lease
+
     async def release(self, *, final: bool) -> None:
         """See `Permit`.
 

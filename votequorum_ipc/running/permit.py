@@ -57,6 +57,9 @@ class Permit(Protocol):
         after each `release`.
         """
 
+    def failover_time(self) -> float:
+        """Return how long a normal failover takes with the most recently read timeouts, in seconds."""
+
     async def release(self, *, final: bool) -> None:
         """Tell the permit that the protected command or function has stopped.
 
@@ -90,6 +93,8 @@ class QuorumPermit:
         self._has_view = False
         self._queried_at = -math.inf
         self._deadline = -math.inf
+        self._failover = self._watcher.failover
+        """Unlike the watcher, we keep corosync's timeouts while we are disconnected."""
         self._was_quorate = False
         """Whether the node has been quorate since the last reconnect."""
 
@@ -106,6 +111,8 @@ class QuorumPermit:
                 `Access`.
         """
         view = await self._next_view()
+        if view.status is not None:
+            self._failover = self._watcher.failover
         if any(isinstance(change, Connected) for change in view.changes):
             self._was_quorate = False
         if view.state is QuorumState.QUORATE:
@@ -123,6 +130,9 @@ class QuorumPermit:
         if view.status is None:
             return Permission(deadline, "quorum is unknown", str(view.error))
         return Permission(deadline, "no quorum", why_not_quorate(view.status))
+
+    def failover_time(self) -> float:
+        return self._failover.total
 
     async def release(self, *, final: bool) -> None:
         self._has_view = False

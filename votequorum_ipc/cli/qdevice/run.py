@@ -154,10 +154,15 @@ async def _run_until_interrupted(run_device: Callable[..., Any], notifier: Notif
     """Run the device until a signal arrives. Return the device, or None if it hadn't been registered yet."""
     device: QuorumDevice | None = None
 
+    def failover_time() -> float:
+        if device is None:
+            return 0.0
+        return device._settings.failover.total
+
     async def serve() -> None:
         nonlocal device
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(notifier.keep_watchdog)
+            nursery.start_soon(notifier.keep_watchdog, failover_time)
             device = await nursery.start(run_device)
             notifier.notify(READY="1")
 
