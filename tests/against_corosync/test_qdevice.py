@@ -22,6 +22,7 @@ from harness.daemon import Daemon
 from harness.host import ROOT, Host
 from harness.switch import address
 from harness.waiting import DEADLINE, eventually, eventually_async
+from tests.cli.command import votequorum_ipc
 from tests.conftest import StartCluster, StartDaemon, _unless_unbuildable
 from tests.qdevice.support import (
     ALIVE,
@@ -559,6 +560,42 @@ async def test_stale_device_name_prevents_registration(
         await until_name(two, "")
         async with device_on(pair[1], "another"):
             await until_name(two, "another")
+
+
+async def test_remedy_clears_corosync_qdevice_name(start_cluster: StartCluster) -> None:
+    """pcs starts corosync-qdevice before the nodes have found each other, so their names differ."""
+    require_program("corosync-qdevice", "corosync-qdevice")
+    pair = start_cluster(Config(nodes=(Node(1), Node(2)), device=device(LONG_TIMEOUT)))
+    remedy = "stop the quorum device on every node, run 'votequorum-ipc qdevice unregister'"
+
+    async def assert_rejected() -> None:
+        with pytest.raises(Exist, match=remedy):
+            async with device_on(pair[2], "mine"):
+                pass
+
+    async with watch(*pair) as (one, two):
+        pair.partition([1], [2])
+        await one.settled(1)
+        await two.settled(2)
+        pair[2].run(["mkdir", "--parents", "/run/corosync-qdevice"], check=True)
+        assert pair[2].run(["corosync-qdevice", "-f"]).returncode == 1
+        with pair[1].namespace(), trio.fail_after(DEADLINE):
+            async with trio.open_nursery() as nursery:
+                await nursery.start(run_qdevice, "mine", yes)
+                pair.heal()
+                await two.settled(1, 2)
+                await assert_rejected()
+                health = await trio.to_thread.run_sync(votequorum_ipc, pair[2], "health")
+                assert remedy in health.stdout
+                assert "qnetd" not in health.stdout
+
+                # Unregistering is not enough while the other node's device runs.
+                await trio.to_thread.run_sync(votequorum_ipc, pair[2], "qdevice", "unregister")
+                await assert_rejected()
+                nursery.cancel_scope.cancel()
+        await until_name(two, "")
+        async with device_on(pair[2], "mine"):
+            await until_name(one, "mine")
 
 
 @contextlib.asynccontextmanager

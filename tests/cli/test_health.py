@@ -195,6 +195,20 @@ async def test_two_nodes_with_device(name: str, second_vote: bool, exit_status: 
         result = await health(cluster)
     assert result.returncode == exit_status
     assert text in result.stdout
+    assert "unregister" not in result.stdout
+
+
+@pytest.mark.parametrize("name", ["Qdevice", "disk"])
+@pytest.mark.parametrize("has_quorum", [True, False])
+async def test_leftover_corosync_qdevice_name(name: str, has_quorum: bool) -> None:
+    async with simulated_cluster(nodes=2, device=DeviceConfig()) as cluster:
+        async with await cluster.connect(1) as exited:
+            await exited.qdevice_register(name)
+        if not has_quorum:
+            cluster.kill(2)
+        result = await health(cluster)
+    assert result.returncode == (1 if has_quorum else 2)
+    assert ("votequorum-ipc qdevice unregister" in result.stdout) == (name == "Qdevice")
 
 
 async def test_outdated_config_version_is_warning() -> None:

@@ -14,6 +14,13 @@ from ..types import CONFIGURED_FLAGS as CONFIGURED_FLAGS  # formerly defined her
 from ..types import FEATURES, ClusterStatus, ConfiguredNode, InfoFlags, Link, NodeInfo, QuorumType, QuorumView
 from .margin import is_corosync_qdevice
 
+# Unregistering on one node is not enough. corosync keeps the name while any member has a registration, even
+# under another name (see message_handler_req_exec_votequorum_qdevice_reg).
+CLEAR_DEVICE_NAME: Final = (
+    "once all nodes are up, stop the quorum device on every node, run 'votequorum-ipc qdevice unregister' "
+    "on each node where a device is still registered, and start your device again"
+)
+
 
 def why_not_quorate(status: ClusterStatus) -> str:
     """Explain why this node's partition has no quorum, or why its quorum state is unknown.
@@ -320,10 +327,15 @@ def configuration_warnings(
         )
     elif 0 < len(without_vote) < len(infos) and status.info is not None and is_corosync_qdevice(status.info):
         nodes = names_label(without_vote, status.names)
-        warnings["device_not_everywhere"] = (
-            f"corosync-qdevice votes for other members, but not for {nodes}: run 'corosync-qdevice-tool -s' "
-            "there to check that it is running and connected to qnetd"
-        )
+        if without_vote == _silent_devices(status):
+            # The votes may come from another program; see `corosync_qdevice_remark`.
+            message = f"the quorum device votes for other members, but not for {nodes}"
+        else:
+            message = (
+                f"corosync-qdevice votes for other members, but not for {nodes}: run "
+                "'corosync-qdevice-tool -s' there to check that it is running and connected to qnetd"
+            )
+        warnings["device_not_everywhere"] = message
 
     listed = {node.node_id for node in status.configured}
     unlisted = [member.node_id for member in status.members if member.node_id not in listed]
@@ -338,6 +350,34 @@ def configuration_warnings(
     if versions is not None:
         warnings["config_version_differs"] = _outdated_versions(versions, status.names)
     return warnings
+
+
+def corosync_qdevice_remark(status: ClusterStatus) -> str:
+    """Explain a registration of corosync-qdevice that nothing polls, or return "" if there is none.
+
+    corosync-qdevice registers before it checks `quorum.device.model`, and doesn't unregister if it rejects
+    the model.
+    """
+    silent = _silent_devices(status)
+    if not silent or status.info is None or not is_corosync_qdevice(status.info):
+        return ""
+    return (
+        "corosync-qdevice's name is registered, but no device is polling on "
+        f"{names_label(silent, status.names)}: if you use corosync-qdevice, check that it is running there; "
+        f"if it was started by mistake, as pcs does, its name blocks your device, so {CLEAR_DEVICE_NAME}"
+    )
+
+
+def _silent_devices(status: ClusterStatus) -> list[int]:
+    """Return the members whose quorum device is registered, but not alive."""
+    silent = []
+    for member in status.members:
+        if member.info is None:
+            continue
+        flags = member.info.flags
+        if InfoFlags.QDEVICE_REGISTERED in flags and InfoFlags.QDEVICE_ALIVE not in flags:
+            silent.append(member.node_id)
+    return silent
 
 
 def _outdated_versions(versions: Mapping[int, int], names: Mapping[int, str]) -> str:

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import shlex
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from functools import partial
@@ -31,6 +32,7 @@ from .._util.printing import printable
 from ..errors import Access, CsError, Exist, InvalidParam, Library, MessageError, NotExist, Timeout
 from ..ipc import Address
 from ..ipc.handshake import nothing_listens
+from ..node.explain import CLEAR_DEVICE_NAME
 from ..node.votes import ConfiguredVotes
 from ..retry import Backoff, retry
 from ..types import (
@@ -571,15 +573,16 @@ def _explain_name_conflict(name: str, info: NodeInfo) -> str:
     if InfoFlags.QDEVICE_REGISTERED in info.flags:
         return (
             f"cannot register quorum device {name!r}: {existing!r} is already registered on this node; "
-            "if the node has quorum without it, stop that device first, or run "
-            "'votequorum-ipc qdevice unregister' if its program has exited"
+            "if the node has quorum without it, stop that device first. If its program has exited, as "
+            f"corosync-qdevice does when pcs starts it, clear the name: {CLEAR_DEVICE_NAME}"
         )
     # Each node remembers the device name until the last device in its partition has been unregistered. As
     # long as a node remembers the name, it announces that name to all other nodes at each membership change
     # (see message_handler_req_exec_votequorum_qdevice_reg).
     return (
         f"cannot register quorum device {name!r}: {existing!r} is already registered on another node. "
-        "All nodes must run the same device, so once all are up, stop that device first. Its name may also "
-        "be left over from a node that crashed or was partitioned. To clear the name, start and stop that "
-        "device again while all nodes are in the cluster"
+        "All nodes must run the same device, so once all are up, stop that device first. If it isn't "
+        f"running, its name is left over: {CLEAR_DEVICE_NAME}. If the name remains, start and stop that "
+        "device with this command, which never votes: "
+        f"votequorum-ipc qdevice run --exec false --name {shlex.quote(existing)}"
     )

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from ...errors import Access, CsError, InvalidParam, Security, TryAgain
-from ...node.explain import connectivity_remarks, is_failure, unread, why_not_quorate
+from ...node.explain import connectivity_remarks, corosync_qdevice_remark, is_failure, unread, why_not_quorate
 from ...node.json_values import error_json
 from ...node.margin import is_corosync_qdevice
 from ...node.overview import Overview
@@ -121,6 +121,8 @@ def judged(
             sentences.append(f"{figure.name} is unknown")
         elif state is not HealthState.OK and (status.quorate or not _is_covered(figure, status)):
             sentences.append(figure.problem or f"{figure.name} is {figure.value}")
+    if worst is not HealthState.OK and (remark := corosync_qdevice_remark(status)):
+        sentences.append(remark)
 
     # Without the statistics, a lost token would go unnoticed.
     if worst is HealthState.OK and is_failure(overview.errors.get("stats")):
