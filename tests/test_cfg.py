@@ -223,7 +223,7 @@ async def test_tracking_client_can_veto_shutdown(start_daemon: StartDaemon) -> N
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(answer, False)
-            with pytest.raises(Busy, match="refused the shutdown or did not reply"):
+            with pytest.raises(Busy, match=r"refused the shutdown or did not reply.* Pacemaker.* fenced"):
                 await asking.try_shutdown()
         assert node.alive
         async with trio.open_nursery() as nursery:

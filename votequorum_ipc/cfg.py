@@ -69,8 +69,9 @@ _HINTS: Final = {
     "killnode NOT_EXIST": "node {nodeid} is not a member; run 'votequorum-ipc status' to list the members",
     "tryshutdown EXIST": "another shutdown is in progress",
     "tryshutdown BUSY": (
-        "a client refused the shutdown or did not reply in time; use ShutdownFlags.REGARDLESS to ignore "
-        "refusals, or ShutdownFlags.IMMEDIATE to shut down without asking the clients"
+        "a client refused the shutdown or did not reply in time; stop that client first. "
+        "ShutdownFlags.REGARDLESS and IMMEDIATE override the clients, but under Pacemaker, this node then "
+        "gets fenced"
     ),
     "replytoshutdown ACCESS": "no shutdown is in progress; it may have been aborted",
     "trackstart INVALID_PARAM": _TRACKING_REQUIREMENT,
@@ -316,6 +317,8 @@ class Cfg(Handle[ShutdownNotification]):
         Returns once all clients that track shutdowns have agreed; the daemon exits shortly afterwards. The
         clients must reply within cfg.shutdown_timeout (5,000 ms by default). Finalizing this handle while
         replies are outstanding aborts the shutdown, but cancelling this call does not.
+
+        Pacemaker always refuses, so stop it first. If you override it with `flags`, the node gets fenced.
 
         Raises:
             Busy: A client refused, or did not reply in time.

@@ -224,6 +224,16 @@ def test_lock_is_refused_with_two_node_option(start_daemon: StartDaemon) -> None
     assert "--fenced" in refused.stderr
 
 
+def test_fenced_hint_states_deadline(start_daemon: StartDaemon) -> None:
+    """The deadline is token + consensus + --stop-within + 3 s, rounded down."""
+    nodes = (Node(1), Node(2, "127.0.0.2"))
+    daemon = start_daemon(
+        Config(nodes=nodes, totem={"token": 3000, "consensus": 3600}, quorum={"two_node": 1})
+    )
+    refused = votequorum_ipc(daemon, "run", "--lock", "web", "--stop-within", "30", "--", "true")
+    assert "within 39 s of the membership change; the lock does not wait for fencing" in refused.stderr
+
+
 @pytest.mark.thorough
 def test_one_lock_holder_remains_after_split_brain(start_cluster: StartCluster, tmp_path: Path) -> None:
     nodes = start_cluster(Config(nodes=(Node(1), Node(2)), quorum={"two_node": 1}))

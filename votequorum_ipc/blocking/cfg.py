@@ -149,6 +149,8 @@ class Cfg(Handle[ShutdownNotification]):
         clients must reply within cfg.shutdown_timeout (5,000 ms by default). Finalizing this handle while
         replies are outstanding aborts the shutdown, but cancelling this call does not.
 
+        Pacemaker always refuses, so stop it first. If you override it with `flags`, the node gets fenced.
+
         Raises:
             Busy: A client refused, or did not reply in time.
             Exist: Another shutdown is in progress.

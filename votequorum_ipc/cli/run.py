@@ -44,7 +44,8 @@ EXIT_RUN_FAILED: Final = 125
     "--fenced",
     is_flag=True,
     help="Declare that lost nodes are fenced. This allows --lock in a cluster where two partitions can both "
-    "be quorate.",
+    "be quorate. The lock does not wait for fencing. After a membership change, fencing must finish within "
+    "corosync's token and consensus timeouts plus --stop-within plus 3 s, or two nodes run COMMAND.",
 )
 @address_option
 @click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)

@@ -39,7 +39,8 @@ class LockPermit:
         stop_within: How long the command or function may take to stop, in seconds. This must be the same on
             all nodes.
         fenced: Pass True if the cluster fences failed nodes. This lets you use the lock even if the
-            configuration allows two partitions to be quorate simultaneously.
+            configuration allows two partitions to be quorate simultaneously. The lock doesn't wait for
+            fencing, which must finish within `Terms.quiet_period` of a membership change.
         address: The address of corosync's services.
         warn: Called with each new warning about the configuration.
         fenced_option: How the user sets `fenced`, for messages.
@@ -66,7 +67,7 @@ class LockPermit:
         self._address = address
         self._stop_within = stop_within
         self._fenced = fenced
-        self._fenced_hint = f" (or use {fenced_option} if your cluster fences failed nodes)"
+        self._fenced_option = fenced_option
         self._warn = warn
         self._last_warning = ""
         default_terms = Terms(FailoverTimes.of({}).total, stop_within)
@@ -211,13 +212,18 @@ class LockPermit:
             group.config_changed = False
 
     def _check_safety(self, settings: Settings, at_startup: bool) -> None:
+        fenced_hint = (
+            f" (or use {self._fenced_option} if your cluster always fences a lost node within "
+            f"{math.floor(settings.terms.quiet_period)} s of the membership change; the lock does not wait "
+            "for fencing)"
+        )
         if settings.warning and settings.warning != self._last_warning:
-            self._warn(settings.warning + self._fenced_hint)
+            self._warn(settings.warning + fenced_hint)
         self._last_warning = settings.warning
 
         unsafe_reason = settings.unsafe_reason
         if unsafe_reason:
-            unsafe_reason += self._fenced_hint
+            unsafe_reason += fenced_hint
             # An unsafe configuration is fatal at startup, unless it includes a quorum device. In that case,
             # it may become safe once corosync has seen more nodes.
             if at_startup and not settings.terms.device:
