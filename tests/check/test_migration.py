@@ -11,6 +11,7 @@ from dataclasses import replace
 
 import pytest
 
+from tests import ROOT
 from tests.check.configurations import SPELLED_OUT_DEFAULTS, conf, interface, run, with_totem, write
 from votequorum_ipc.check.migration import plan_migration
 from votequorum_ipc.cluster import Cluster
@@ -417,6 +418,32 @@ def test_only_shrinking_gets_a_warning(options, warning, tmp_path):
     small, large = conf(3, *options), conf(4, *options)
     assert warning in run_from(tmp_path, large, small, "--faults", "1").stdout
     assert plan(small, large).warnings == ()
+
+
+ADDS_DEVICE = "adding a quorum device"
+STOPS_COROSYNC = "stopping corosync"
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "risks"),
+    [
+        pytest.param(conf(2), conf(2, *CUSTOM), [ADDS_DEVICE], id="add device"),
+        pytest.param(conf(2, *DEVICE), conf(2, *CUSTOM), [ADDS_DEVICE], id="replace device"),
+        pytest.param(conf(4), conf(3), [STOPS_COROSYNC], id="remove node"),
+        pytest.param(conf(3), conf(3, "last_man_standing: 1"), [STOPS_COROSYNC], id="rolling restart"),
+        pytest.param(conf(3), udpu(conf(3)), [STOPS_COROSYNC], id="full stop"),
+        pytest.param(conf(2), udpu(conf(2, *CUSTOM)), [ADDS_DEVICE, STOPS_COROSYNC], id="both"),
+        pytest.param(conf(2, *CUSTOM), conf(2), [], id="remove device"),
+        pytest.param(conf(2, *CUSTOM), conf(3, *CUSTOM), [], id="add node"),
+        pytest.param(conf(3), with_totem(conf(3), "token: 5000"), [], id="reload"),
+    ],
+)
+def test_plan_warns_about_cluster_stacks(old, new, risks):
+    page = "docs/cluster-stacks.md"
+    warnings = [warning for warning in plan(old, new).warnings if page in warning]
+    assert len(warnings) == bool(risks)
+    assert re.findall(f"{ADDS_DEVICE}|{STOPS_COROSYNC}", "".join(warnings)) == risks
+    assert (ROOT / page).exists()
 
 
 def test_unchanged_requirement_causes_no_warning(tmp_path):

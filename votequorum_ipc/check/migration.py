@@ -163,6 +163,7 @@ class _Planner:
         """The configuration as of the last reload."""
         self._votes_can_dip = False
         self._votes_can_overshoot = False
+        self._stops_corosync = False
 
     def plan(self) -> Plan:
         if reason := self._reason_for_full_stop():
@@ -183,7 +184,10 @@ class _Planner:
         if self._expects_too_many_votes() and not self._steps[-1].is_quorate:
             return self._full_stop(f"running nodes would keep expecting {self._tracked} votes")
         risks_quorum = self._votes_can_dip or self._heartbeat_expires
-        return Plan(tuple(self._steps), tuple(self._keys(None)), tuple(self._warnings()), risks_quorum)
+        # One of the other warnings tells the operator to stop corosync if it expects too many votes.
+        stops_corosync = self._stops_corosync or self._expects_too_many_votes()
+        warnings = (*self._warnings(), *self._stack_warnings(stops_corosync=stops_corosync))
+        return Plan(tuple(self._steps), tuple(self._keys(None)), warnings, risks_quorum)
 
     def _keys(self, method: Method | None) -> list[str]:
         return [key for key in self._changed_keys if method_for(key) is method]
@@ -217,7 +221,21 @@ class _Planner:
             steps.append(Step(text, NO_QUORUM))
         start = f"install the new file and start corosync on all nodes{_followed_by_device(self._new)}"
         steps.append(Step(start, _tolerated(self._new, wait_for_all=True)))
-        return Plan(tuple(steps))
+        return Plan(tuple(steps), warnings=tuple(self._stack_warnings(stops_corosync=True)))
+
+    def _stack_warnings(self, *, stops_corosync: bool) -> Iterator[str]:
+        """Warn about the steps that need more care if other cluster software runs on top of corosync."""
+        risks = []
+        # To change a device's settings, we remove its section and add it again.
+        if self._new.device is not None and self._keys(Method.RESTART_DEVICE):
+            risks.append("adding a quorum device can reboot every node or keep Pacemaker from starting")
+        if stops_corosync:
+            risks.append("stopping corosync can leave Pacemaker stopped or reboot the node")
+        if risks:
+            yield (
+                f"with Pacemaker, pcs, sbd or Proxmox VE, {', and '.join(risks)}; "
+                "first read docs/cluster-stacks.md"
+            )
 
     def _warnings(self) -> Iterator[str]:
         if self._votes_can_dip:
@@ -324,6 +342,7 @@ class _Planner:
         if successor is not None and successor.nodeid != nodeid:
             text += f", which becomes node {successor.nodeid}"
         self._add_step(text, absent=[nodeid])
+        self._stops_corosync = True
         self._set_nodes(node for node in self._current.nodes if node.nodeid != nodeid)
         self._add_reload("the other nodes")
 
@@ -428,6 +447,7 @@ class _Planner:
         representatives = [members[0] for members in HealthyCluster(self._current).node_classes()]
         worst = min(_tolerated(self._current, [nodeid], tracked=self._tracked) for nodeid in representatives)
         self._steps.append(Step(text, worst))
+        self._stops_corosync = True
         self._current = self._new
 
 
