@@ -84,7 +84,9 @@ async def run_while_quorate(
             `work` at a time.
         stop_within: How long to wait for `work` to finish after cancelling it, in seconds.
         fenced: Pass True if your cluster fences failed nodes. This lets you use `lock` even if the
-            configuration allows two partitions to be quorate simultaneously.
+            configuration allows two partitions to be quorate simultaneously. The lock does not wait for
+            fencing. After a membership change, fencing must finish within corosync's token and consensus
+            timeouts plus `stop_within` plus 3 s, or two nodes run `work`.
         watchdog: Whether to kill the process if `work` does not stop in time.
         address: The address of corosync's services; see `watch_quorum`.
 
