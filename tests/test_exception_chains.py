@@ -9,6 +9,7 @@ import pytest
 from harness.backends import TASKS, all_backends
 from votequorum_ipc import DispatchFlags, Votequorum, blocking, run_while_quorate, watch_quorum
 from votequorum_ipc._runtime.backend import checkpoint
+from votequorum_ipc.daemon import open_server
 from votequorum_ipc.qdevice import run_qdevice
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster, simulated_cluster_in_thread
 
@@ -131,9 +132,12 @@ async def test_report_callback(pair, in_handler):
 @each_error
 @each_failure
 @in_handler_or_not
-async def test_simulated_cluster(fail, make_error, in_handler):
+@pytest.mark.parametrize(
+    "open_block", [partial(simulated_cluster, 1), open_server], ids=["cluster", "server"]
+)
+async def test_server_block(open_block, fail, make_error, in_handler):
     async def call(function):
-        async with simulated_cluster(1):
+        async with open_block():
             function()
 
     await assert_same_chain(call, fail, make_error, in_handler)

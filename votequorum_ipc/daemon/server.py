@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator
 
 import trio
 
-from .._util.exception_groups import collapse_exception_group
+from .._util.exception_groups import collapse_exception_group, preserve_exception_group
 from ..types import TransportName
 from .admission import AccessRule, Admission
 from .datagram import ServerDatagram
@@ -77,11 +77,12 @@ async def open_server(
     """
     if access is None:
         access = AccessRule.of()
-    with collapse_exception_group():
+    with preserve_exception_group() as record_original, collapse_exception_group():
         async with trio.open_nursery() as nursery:
             server = Server(nursery, transport, access)
             try:
-                yield server
+                with record_original():
+                    yield server
             finally:
                 server.close()
                 nursery.cancel_scope.cancel()

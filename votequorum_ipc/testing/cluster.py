@@ -17,7 +17,6 @@ import trio
 
 from .. import addresses
 from .._runtime.backend import current
-from .._util.exception_groups import preserve_exception_group
 from ..cluster import ClusterConfig, DeviceConfig, Latency, configuration
 from ..daemon.admission import AccessRule
 from ..daemon.server import Server, open_server
@@ -171,16 +170,14 @@ async def simulated_cluster(
     elif options:
         raise TypeError(f"config cannot be combined with {', '.join(options)}")
     check_expected_votes(config)
-    with preserve_exception_group() as record_original:
-        async with open_server(transport=transport, access=access) as server:
-            cluster = SimulatedCluster(server, config, latency, detection_delay=detection_delay)
-            try:
-                cluster.up(*config.nodeids)
-                cluster.settle()
-                with record_original():
-                    yield cluster
-            finally:
-                await cluster.aclose()
+    async with open_server(transport=transport, access=access) as server:
+        cluster = SimulatedCluster(server, config, latency, detection_delay=detection_delay)
+        try:
+            cluster.up(*config.nodeids)
+            cluster.settle()
+            yield cluster
+        finally:
+            await cluster.aclose()
 
 
 @contextlib.contextmanager
