@@ -303,6 +303,56 @@ async def test_swallowed_timeout_is_raised(call_in_library):
             await call_in_library(function)
 
 
+async def withdraw_cancellation(caller):
+    """This is how the asyncio documentation says to suppress a cancellation."""
+    caller.cancel()
+    try:
+        await wait_forever()
+    except asyncio.CancelledError:
+        asyncio.current_task().uncancel()
+
+
+@in_asyncio
+async def test_uncancel_withdraws_cancellation(call):
+    await call(partial(withdraw_cancellation, asyncio.current_task()))
+    assert asyncio.current_task().cancelling() == 0
+
+
+@in_asyncio
+async def test_uncancel_withdraws_only_one(call_in_library):
+    async def function():
+        await withdraw_cancellation(caller)
+        caller.cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await wait_forever()
+
+    caller = asyncio.create_task(call_in_library(function))
+    await asyncio.wait([caller])
+    assert caller.cancelled()
+
+
+@in_asyncio
+async def test_work_restarts_after_uncancel(cluster):
+    caller = asyncio.current_task()
+    starts = 0
+
+    async def work():
+        nonlocal starts
+        starts += 1
+        if starts == 1:
+            await withdraw_cancellation(caller)
+            cluster.partition({1}, {2})
+            try:
+                await wait_forever()
+            except asyncio.CancelledError:
+                asyncio.current_task().uncancel()
+            cluster.heal()
+        return starts
+
+    assert await run_while_quorate(work, address=cluster.address()) == 2
+    assert caller.cancelling() == 0
+
+
 @in_asyncio
 async def test_second_cancellation_interrupts_cleanup(call):
     async def function():
@@ -334,7 +384,8 @@ async def test_cancelling_all_tasks_spares_cleanup(call, caller_first):
 
 @in_asyncio
 @pytest.mark.parametrize("turns", range(8))
-async def test_cancellation_as_function_returns(cluster, turns):
+@pytest.mark.parametrize("uncancels", [False, True], ids=["leaks", "uncancels"])
+async def test_cancellation_as_function_returns(cluster, turns, uncancels):
     """Either the call has returned already, or it raises the cancellation."""
     accepted = []
 
@@ -345,7 +396,10 @@ async def test_cancellation_as_function_returns(cluster, turns):
             accepted.append(task.cancel())
 
     async def work():
-        await time_out()
+        if uncancels:
+            await withdraw_cancellation(task)
+        else:
+            await time_out()
         cancel_after(turns)
 
     task = asyncio.create_task(call_as_work(cluster, work))

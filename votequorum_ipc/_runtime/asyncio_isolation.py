@@ -10,6 +10,7 @@ Awaiting an ordinary task would differ from awaiting the function, so we make up
 |---|---|
 | context variables are set in a copy of the context | both tasks use the same context |
 | the caller can't tell that the function swallowed a cancellation | we raise it when the function returns |
+| `uncancel` leaves the caller cancelled | it withdraws the caller's cancellation too |
 | `SystemExit` and `KeyboardInterrupt` stop the event loop | they are raised in the caller |
 | the exception that the caller is handling is not chained | the task handles that exception too |
 | anyio's repeated cancellation breaks through shields | it is passed on through an anyio cancel scope |
@@ -60,6 +61,10 @@ class _Call:
     ) -> None:
         self._error: BaseException | None = None
         self._waiter: asyncio.Future[None]
+        self._requests = 0
+        """The number of times that the caller has been cancelled."""
+        self._forwarded_requests = 0
+        """The number of those requests that the task has counted."""
         self._anyio_scope: Any = None
         """Encloses the function, in place of the caller's anyio cancel scopes."""
         if _ANYIO_BACKEND in sys.modules:
@@ -67,6 +72,7 @@ class _Call:
 
         caller = asyncio.current_task()
         assert caller is not None
+        self._caller = caller
         # `create_task` might start the task eagerly, and fail because the caller has entered the context.
         self._task = asyncio.Task(self._run(function, handled_error), name=caller.get_name(), context=context)
         self._task.add_done_callback(self._wake_caller)
@@ -83,9 +89,12 @@ class _Call:
             except asyncio.CancelledError as error:
                 cancellation = error
                 shield = self._take_over_from_anyio()
+        withdrawn_requests = self._forwarded_requests - self._task.cancelling()
+        for _ in range(withdrawn_requests):
+            self._caller.uncancel()
         if self._error is not None:
             reraise(self._error)
-        if cancellation is not None:
+        if cancellation is not None and withdrawn_requests < self._requests:
             reraise(cancellation)
         self._task.result()  # The task itself may have been cancelled before or after the function ran.
 
@@ -103,10 +112,11 @@ class _Call:
             self._waiter.set_result(None)
 
     def _cancel(self, message: object) -> None:
+        self._requests += 1
         if self._anyio_scope is not None and ANYIO_CANCEL_MESSAGE in str(message):
             self._anyio_scope.cancel()
-        else:
-            self._task.cancel(message)
+        elif self._task.cancel(message):
+            self._forwarded_requests += 1
 
     def _take_over_from_anyio(self) -> contextlib.AbstractContextManager[object]:
         """If anyio has cancelled the caller, cancel the function's scope, and return a shield for the caller.
