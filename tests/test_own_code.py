@@ -354,6 +354,26 @@ async def test_work_restarts_after_uncancel(cluster):
 
 
 @in_asyncio
+async def test_waiting_for_caller_is_explained(cluster):
+    gatherings = asyncio.Queue()
+
+    async def work():
+        gathering = asyncio.gather(caller, return_exceptions=True)
+        gatherings.put_nowait(gathering)
+        await gathering
+
+    caller = asyncio.create_task(call_as_work(cluster, work))
+    gathering = await gatherings.get()
+    try:
+        with pytest.raises(RuntimeError, match=r"deadlock.*all_tasks"):
+            caller.cancel()
+    finally:
+        gathering.set_result([])
+        await asyncio.wait([caller])
+    assert caller.cancelled()
+
+
+@in_asyncio
 async def test_second_cancellation_interrupts_cleanup(call):
     async def function():
         caller.cancel()

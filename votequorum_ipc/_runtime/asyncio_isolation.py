@@ -181,10 +181,21 @@ def _waiter_class() -> Callable[[Callable[[object], None]], asyncio.Future[None]
         def __init__(self, on_cancel: Callable[[object], None]) -> None:
             super().__init__()
             self._on_cancel = on_cancel
+            self._is_forwarding = False
 
         def cancel(self, msg: Any = None) -> bool:
+            if self._is_forwarding:
+                # Cancelling a task cancels whatever it awaits, and that has led back to the caller.
+                raise RuntimeError(
+                    "deadlock: the function is waiting for the task that called run_while_quorate or "
+                    "run_qdevice; wait only for the tasks that it started, not for asyncio.all_tasks()"
+                )
             is_cancelled = super().cancel(msg)
-            self._on_cancel(msg)
+            self._is_forwarding = True
+            try:
+                self._on_cancel(msg)
+            finally:
+                self._is_forwarding = False
             return is_cancelled
 
     return Waiter
