@@ -70,10 +70,11 @@ async def run_while_quorate(
     - The event loop is blocked for longer than a normal failover plus `stop_within` (about 18 s in total by
       default), even while the node is quorate. Run blocking code in a thread.
 
-    Time also counts while the machine is suspended or the process is stopped. If that lasts as long as in the
-    second case, the process is killed without a traceback, because it gets no chance to print one.
+    Both limits include any time during which the machine is suspended or the process is stopped by a signal.
+    If a limit expires during that time, the process is killed without a traceback.
 
-    Under asyncio, each call of `work` runs in a new task, which shares the caller's context variables.
+    Under asyncio, each call of `work` runs in a new task, which shares the caller's context variables. `work`
+    must not cancel or wait for `asyncio.all_tasks()`, because that includes the caller's task.
 
     Child processes started by `work` are not killed. Use `votequorum-ipc run` if you need that.
 
