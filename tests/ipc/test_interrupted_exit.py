@@ -78,6 +78,15 @@ def generators_closed(main):
     loop.run_until_complete(loop.shutdown_asyncgens())
     loop.close()
 
+def global_loop(main):
+    # The tasks outlive the contents of `sys.modules`.
+    global loop, task
+    loop = asyncio.new_event_loop()
+    loop.add_signal_handler(signal.SIGINT, loop.stop)
+    task = loop.create_task(main())
+    loop.run_forever()
+    loop.close()
+
 def finished_thread(main):
     loop = asyncio.new_event_loop()
     task = loop.create_task(main())
@@ -98,6 +107,7 @@ STARTS = [
     pytest.param("open_loop", marks=pytest.mark.thorough),
     "closed_loop",
     "generators_closed",
+    "global_loop",
     "finished_thread",
 ]
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from types import ModuleType
 from typing import Any
 
 
@@ -11,10 +12,13 @@ class BorrowedModule:
 
     def __init__(self, name: str) -> None:
         self._name = name
+        self._module: ModuleType | None = None
 
     def __getattr__(self, attribute: str) -> Any:
-        if self._name not in sys.modules:
+        # At exit, Python empties `sys.modules` before it destroys the tasks that are still pending.
+        self._module = sys.modules.get(self._name, self._module)
+        if self._module is None:
             raise AttributeError(f"{self._name} has not been imported")
-        value = getattr(sys.modules[self._name], attribute)
+        value = getattr(self._module, attribute)
         setattr(self, attribute, value)  # later reads are ordinary attribute lookups
         return value
