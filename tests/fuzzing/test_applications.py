@@ -30,7 +30,7 @@ from votequorum_ipc import (
     cluster_status,
     run_while_quorate,
 )
-from votequorum_ipc.fuzzing import blocking_calls, check_application, virtual_loop
+from votequorum_ipc.fuzzing import applications, blocking_calls, check_application, virtual_loop
 from votequorum_ipc.qdevice import run_qdevice
 from votequorum_ipc.strategies import Happening
 from votequorum_ipc.testing import DeviceConfig, configuration
@@ -279,6 +279,7 @@ def test_busy_loop_fails():
 def short_limits(monkeypatch):
     monkeypatch.setattr(virtual_loop, "_MAX_ITERATIONS", 2000)
     monkeypatch.setattr(blocking_calls, "_MAX_SLEEP", 0.05)
+    monkeypatch.setattr(applications, "_MAX_REAL_CLEANUP_TIME", 0.05)
 
 
 async def reconnect_without_sleep(node, address, state):
@@ -343,16 +344,23 @@ async def wait_for_thread(cmap):
     await trio.to_thread.run_sync(time.sleep, 0.05)
 
 
+async def run_script(cmap):
+    await trio.run_process(["sleep", "0.5"])
+    await trio.sleep(1)
+
+
 def keeps_quorum(state, cluster):
     assert cluster.has_quorum(1)
 
 
+@pytest.mark.usefixtures("short_limits")
 def test_stuck_cleanup_fails():
     application = cleaning_up_with(write_once)
     with assert_no_leaks(), pytest.raises(RuntimeError, match=r"node 1 did not exit.*shielded cleanup"):
         check(event("pause", 1), application=application, settle_time=1)
 
 
+@pytest.mark.usefixtures("short_limits")
 def test_stuck_cleanup_hides_no_violation():
     with assert_no_leaks(), pytest.raises(AssertionError):
         check(event("pause", 1), application=cleaning_up_with(write_once), always=keeps_quorum)
@@ -360,7 +368,7 @@ def test_stuck_cleanup_hides_no_violation():
 
 @pytest.mark.parametrize(
     "cleanup",
-    [write_once, sleep_a_day, wait_for_thread],
+    [write_once, sleep_a_day, wait_for_thread, run_script],
 )
 def test_finite_cleanup_is_no_error(cleanup):
     finished = []
@@ -398,9 +406,10 @@ def test_generator_can_sleep_after_run():
 NEVER_EXITS = """
 import gc, threading, trio
 from votequorum_ipc import cluster_status
-from votequorum_ipc.fuzzing import check_application, virtual_loop
+from votequorum_ipc.fuzzing import applications, check_application, virtual_loop
 from votequorum_ipc.testing import configuration
 
+applications._MAX_REAL_CLEANUP_TIME = 0.05
 virtual_loop._MAX_ITERATIONS = 2000
 
 async def retry_forever():

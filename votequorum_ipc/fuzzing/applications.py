@@ -11,6 +11,7 @@ import contextlib
 import copy
 import inspect
 import math
+import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from dataclasses import dataclass
 from numbers import Real
@@ -35,6 +36,9 @@ _MAX_STEP: Final = 0.5
 
 _MAX_CLEANUP_TIME: Final = 300
 """The seconds that the application has to exit, in addition to `settle_time`. A `Cpg` can take 125."""
+
+_MAX_REAL_CLEANUP_TIME: Final = 5
+"""The real seconds that it has after that, in case it waits for a process or for real I/O."""
 
 _CONTROL_FLOW: Final = (trio.Cancelled, KeyboardInterrupt, GeneratorExit)
 
@@ -258,12 +262,17 @@ class _Run(Generic[StateT]):
 
     async def _wait_for_exit(self) -> None:
         end = self._now() + self._check.settle_time + _MAX_CLEANUP_TIME
-        while self._applications:
+        real_end = math.inf
+        while self._applications and time.perf_counter() < real_end:
             await self._loop.wait_until_idle()
-            delay = self._loop.time_to_next_deadline()
-            if not self._applications or delay == math.inf or self._now() >= end:
+            if not self._applications:
                 return
-            self._loop.jump(delay)
+            if self._now() >= end or self._loop.time_to_next_deadline() == math.inf:
+                real_end = min(real_end, time.perf_counter() + _MAX_REAL_CLEANUP_TIME)
+                await self._loop.wait_for_io()
+            delay = self._loop.time_to_next_deadline()
+            if delay < math.inf:
+                self._loop.jump(delay)
 
     def _exit_error(self) -> RuntimeError:
         return RuntimeError(

@@ -27,6 +27,9 @@ _CHECK_INTERVAL: Final = 500
 _MAX_THREAD_TIME: Final = 10
 """For how many real seconds threads may keep the clock from moving."""
 
+_IO_INTERVAL: Final = 0.01
+"""How long `wait_for_io` takes, in real seconds."""
+
 _BUSY_LOOP: Final = "the application is in a busy loop, so virtual time cannot pass; add a sleep"
 
 
@@ -127,6 +130,10 @@ class VirtualLoop(trio.abc.Instrument):
             if while_threads_work is not None:
                 while_threads_work()
             await self._wait_for_tasks(POLL_INTERVAL)
+
+    async def wait_for_io(self) -> None:
+        """Let a little real time pass, in which tasks can receive real I/O."""
+        await self._wait_for_tasks(_IO_INTERVAL)
 
     async def _wait_for_tasks(self, cushion: float) -> None:
         """Wait until all tasks have been blocked for `cushion` real seconds."""
