@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-import ctypes
+import atexit
+import gc
 import math
 import time
 from collections.abc import Awaitable, Callable
@@ -31,6 +32,9 @@ _IO_INTERVAL: Final = 0.01
 """How long `wait_for_io` takes, in real seconds."""
 
 _BUSY_LOOP: Final = "the application is in a busy loop, so virtual time cannot pass; add a sleep"
+
+_abandoned_tasks: Final[list[trio.lowlevel.Task | None]] = []
+"""The root task of each run that was abandoned."""
 
 
 class _Abandoned(BaseException):
@@ -165,8 +169,10 @@ class VirtualLoop(trio.abc.Instrument):
         trio has no way to stop a task that resists cancellation, but its loop ends if the clock fails.
         """
         # The garbage collector would resume the tasks outside of trio, during some other test or at exit.
-        # They would then fail, or never return.
-        ctypes.pythonapi.Py_IncRef(ctypes.py_object(trio.lowlevel.current_root_task()))
+        # They would then fail, or never return. At exit our list is cleared, but the tasks are in reference
+        # cycles with their nurseries, so they survive unless the collector sees them.
+        _abandoned_tasks.append(trio.lowlevel.current_root_task())
+        atexit.register(gc.freeze)
         self._is_abandoning = True
         await trio.lowlevel.cancel_shielded_checkpoint()
 
