@@ -6,8 +6,10 @@ import concurrent.futures
 import contextlib
 import functools
 import logging.handlers
+import math
 import os
 import queue
+import socketserver
 import threading
 import time
 
@@ -199,30 +201,123 @@ def test_blocking_client_works_in_thread():
 
 
 @pytest.fixture
-def ticker(monkeypatch):
-    """A thread that is never idle. The test must start it."""
-    monkeypatch.setattr(virtual_loop, "_MAX_THREAD_TIME", 0.2)
-    stop = threading.Event()
-    thread = threading.Thread(target=stop.wait, args=[300], name="ticker")
-    yield thread
-    stop.set()
-    thread.join()
+def stop():
+    """An event that is set after the test. A thread that waits for it with a timeout is never idle."""
+    event = threading.Event()
+    yield event
+    event.set()
 
 
-def test_endless_thread_fails(ticker):
-    async def start(address, state):
+def test_background_thread_is_left_alone(stop, monkeypatch):
+    monkeypatch.setattr(virtual_loop, "_MAX_BACKGROUND_TIME", 0.1)
+    finished_at = []
+
+    def tick():
+        while not stop.is_set():
+            time.sleep(WORK_TIME)
+
+    async def measure(address, state):
+        ticker = threading.Thread(target=tick)
         ticker.start()
+        try:
+            await trio.to_thread.run_sync(time.sleep, 0.3)
+            finished_at.append(trio.current_time())
+            await trio.sleep_forever()
+        finally:
+            stop.set()
+            with trio.CancelScope(shield=True):
+                await trio.to_thread.run_sync(ticker.join)
 
-    with pytest.raises(RuntimeError, match=r"threads that keep working.*'ticker'.*replace them"):
+    check(measure)
+    assert finished_at == [0]
+
+
+async def start_plain_thread(function):
+    threading.Thread(target=function).start()
+
+
+async def start_trio_thread(function):
+    await trio.to_thread.run_sync(function, abandon_on_cancel=True)
+
+
+@pytest.mark.parametrize("start", [start_plain_thread, start_trio_thread])
+def test_server_is_left_alone(start, monkeypatch):
+    monkeypatch.setattr(virtual_loop, "_MAX_BACKGROUND_TIME", math.inf)
+
+    async def serve(address, state):
+        await start(server.serve_forever)
+
+    with socketserver.UnixStreamServer("", socketserver.BaseRequestHandler) as server:
+        try:
+            check(serve)
+        finally:
+            server.shutdown()
+
+
+async def start_pool_thread(function):
+    pool = concurrent.futures.ThreadPoolExecutor()
+    pool.submit(function)
+    pool.shutdown(wait=False)
+
+
+async def start_timer(function):
+    threading.Timer(0, function).start()
+
+
+@pytest.mark.parametrize("start", [start_trio_thread, start_pool_thread, start_timer])
+def test_endless_job_fails(start, stop, monkeypatch):
+    monkeypatch.setattr(virtual_loop, "_MAX_BACKGROUND_TIME", 0)
+    monkeypatch.setattr(virtual_loop, "_MAX_THREAD_TIME", 0.2)
+
+    async def work(address, state):
+        await start(functools.partial(stop.wait, 300))
+
+    with pytest.raises(RuntimeError, match=r"threads that keep working.*replace them"):
+        check(work)
+
+
+@pytest.mark.slow
+def test_thread_that_polls_daemon_fails(stop, monkeypatch):
+    """If the thread were left alone, it would miss most of the faults."""
+    monkeypatch.setattr(virtual_loop, "_MAX_BACKGROUND_TIME", 2)
+    monkeypatch.setattr(virtual_loop, "_MAX_THREAD_TIME", 3)
+
+    def follow(address):
+        while not stop.wait(WORK_TIME):
+            with contextlib.suppress(CsError):
+                blocking.cluster_status(address)
+
+    async def start(address, state):
+        threading.Thread(target=follow, args=[address]).start()
+
+    with pytest.raises(RuntimeError, match="threads that keep working"):
         check(start)
 
 
-def test_earlier_thread_is_ignored(ticker):
+def test_earlier_thread_is_ignored(stop, monkeypatch):
+    monkeypatch.setattr(virtual_loop, "_MAX_BACKGROUND_TIME", math.inf)
+
     async def stay(address, state):
         await trio.sleep_forever()
 
-    ticker.start()
+    threading.Thread(target=stop.wait, args=[300]).start()
     check(stay)
+
+
+def test_clock_waits_for_worker_that_was_busy(stop):
+    """Only the earlier job is ignored, not the worker's later jobs."""
+    finished_at = []
+
+    async def measure(address, state):
+        stop.set()
+        pool.submit(int).result()
+        await poll(pool.submit(time.sleep, 0.5).done)
+        finished_at.append(trio.current_time())
+
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        pool.submit(stop.wait, 300)
+        check(measure)
+    assert finished_at in ([0], [0.25])
 
 
 TWO_NODES = configuration(2, {"device": DeviceConfig()})

@@ -6,10 +6,14 @@ sleeps or waits for I/O.
 
 A thread's stack shows what it waits for, but not whether it has just been woken. The kernel knows that: a
 woken thread is runnable, or it has run and is now waiting for the GIL, which counts as a context switch.
+
+Some threads are never idle, such as a ticker or a server, so the monitor can ignore them. For a pool's worker
+it only ignores the current job, because the application may wait for the next one.
 """
 
 from __future__ import annotations
 
+import itertools
 import sys
 import threading
 import time
@@ -39,6 +43,14 @@ _WAITS: Final = {
 
 _NO_TIMEOUT: Final = (None, -1)
 
+_POOLS: Final = ("concurrent.futures.thread", "trio._core._thread_cache")
+"""The modules whose threads run one job after another."""
+
+_SERVER_LOOP: Final = ("socketserver", "BaseServer.serve_forever")
+
+_Stack = list[FrameType]
+"""The frames of a thread, from the outermost to the innermost."""
+
 
 class _Activity(NamedTuple):
     """What the kernel reports about a thread."""
@@ -55,7 +67,8 @@ class ThreadMonitor(trio.abc.Instrument):
     """
 
     def __init__(self) -> None:
-        self._ignored = {threading.current_thread()}
+        self._ignored_threads = {threading.current_thread()}
+        self._ignored_jobs: dict[threading.Thread, FrameType] = {}
         self._activities: dict[threading.Thread, _Activity] = {}
         self._thread_count = 0
         # A worker may just be returning from its last job.
@@ -78,44 +91,98 @@ class ThreadMonitor(trio.abc.Instrument):
         # A thread that has exited since trio's last poll may have sent something too.
         return threading.active_count() == self._thread_count
 
-    def working(self) -> list[threading.Thread]:
-        """Return the threads that are not idle."""
-        working = []
-        for thread, frame in self._frames().items():
+    def working(self) -> dict[threading.Thread, _Stack]:
+        """Return the threads that are not idle, with their stacks."""
+        working = {}
+        for thread, stack in self._stacks().items():
             activity = self._activities.get(thread)
-            if activity is None or not activity.is_asleep or not _is_waiting(frame):
-                working.append(thread)
+            if activity is None or not activity.is_asleep or not _is_waiting(stack):
+                working[thread] = stack
         return working
 
     def ignore_working(self) -> None:
         """Stop watching the threads that are not idle."""
-        self._ignored.update(self.working())
+        for thread, stack in self.working().items():
+            self._ignore(thread, stack)
+
+    def ignore_servers(self) -> None:
+        """Stop watching the threads that wait for connections, such as a metrics server."""
+        for thread, stack in self._stacks().items():
+            if any(_function(frame) == _SERVER_LOOP for frame in stack):
+                self._ignore(thread, stack)
+
+    def ignore_background(self) -> None:
+        """Like `ignore_working`, except for timers and jobs, which are meant to finish and have an effect."""
+        for thread, stack in self.working().items():
+            if not isinstance(thread, threading.Timer) and not _is_worker(stack):
+                self._ignore(thread, stack)
+
+    def _ignore(self, thread: threading.Thread, stack: _Stack) -> None:
+        if not _is_worker(stack):
+            self._ignored_threads.add(thread)
+        elif job := _job(stack):
+            self._ignored_jobs[thread] = job
 
     def _have_slept(self) -> bool:
         """Return whether no thread has run since the previous call."""
         previous = self._activities
-        self._activities = {thread: _read_activity(thread) for thread in self._watched()}
+        self._activities = {thread: _read_activity(thread) for thread in self._stacks()}
         return self._activities == previous and all(activity.is_asleep for activity in previous.values())
 
-    def _watched(self) -> list[threading.Thread]:
-        return [thread for thread in threading.enumerate() if thread not in self._ignored]
-
-    def _frames(self) -> dict[threading.Thread, FrameType]:
-        """Return the innermost frame of each watched thread."""
-        threads = self._watched()
+    def _stacks(self) -> dict[threading.Thread, _Stack]:
+        """Return the stack of each watched thread. It is empty if the thread is starting or exiting."""
+        threads = [thread for thread in threading.enumerate() if thread not in self._ignored_threads]
         if not threads:
             return {}
         frames = sys._current_frames()
         del frames[threading.get_ident()]  # This frame would form a reference cycle.
-        return {thread: frames[thread.ident] for thread in threads if thread.ident in frames}
+        stacks = {}
+        for thread in threads:
+            stack = _walk(frames.get(thread.ident or 0))
+            if self._ignored_jobs.get(thread) not in stack:
+                stacks[thread] = stack
+        return stacks
 
 
-def _is_waiting(frame: FrameType) -> bool:
-    function = (frame.f_globals.get("__name__", ""), frame.f_code.co_qualname)
-    if function not in _WAITS:
+def _walk(frame: FrameType | None) -> _Stack:
+    stack = []
+    while frame is not None:
+        stack.append(frame)
+        frame = frame.f_back
+    stack.reverse()
+    return stack
+
+
+def _module(frame: FrameType) -> str:
+    name: str = frame.f_globals.get("__name__", "")
+    return name
+
+
+def _function(frame: FrameType) -> tuple[str, str]:
+    return _module(frame), frame.f_code.co_qualname
+
+
+def _is_waiting(stack: _Stack) -> bool:
+    if not stack or _function(stack[-1]) not in _WAITS:
         return False
-    timeout_name = _WAITS[function]
-    return timeout_name is None or frame.f_locals.get(timeout_name) in _NO_TIMEOUT
+    timeout_name = _WAITS[_function(stack[-1])]
+    return timeout_name is None or stack[-1].f_locals.get(timeout_name) in _NO_TIMEOUT
+
+
+def _is_worker(stack: _Stack) -> bool:
+    """Return whether this is the stack of a pool's thread."""
+    for frame in stack:
+        if _module(frame) != "threading":
+            return _module(frame) in _POOLS
+    return False
+
+
+def _job(stack: _Stack) -> FrameType | None:
+    """Return the frame that a worker's loop has called, or None if the worker is between two jobs."""
+    for loop, job in itertools.pairwise(stack):
+        if _module(loop) in _POOLS:
+            return job
+    return None
 
 
 def _read_activity(thread: threading.Thread) -> _Activity:

@@ -28,6 +28,9 @@ _CHECK_INTERVAL: Final = 500
 _MAX_THREAD_TIME: Final = 10
 """For how many real seconds threads may keep the clock from moving."""
 
+_MAX_BACKGROUND_TIME: Final = 6
+"""If no task has run for this many real seconds, we assume that no task waits for the remaining threads."""
+
 _IO_INTERVAL: Final = 0.01
 """How long `wait_for_io` takes, in real seconds."""
 
@@ -84,6 +87,8 @@ class VirtualLoop(trio.abc.Instrument):
         self._clock = _Clock()
         self._threads = ThreadMonitor()
         self._iterations = 0
+        self._waiting_task: trio.lowlevel.Task | None = None
+        self._have_tasks_run = False
         self._wait_scope = trio.CancelScope()
         self._is_abandoning = False
 
@@ -127,13 +132,22 @@ class VirtualLoop(trio.abc.Instrument):
             RuntimeError: If the tasks or the threads don't become idle.
         """
         await self._wait_for_tasks(0)
-        deadline = time.perf_counter() + _MAX_THREAD_TIME
+        self._waiting_task = trio.lowlevel.current_task()
+        started = time.perf_counter()
+        quiet_since = started
         while not self._threads.are_idle():
-            if time.perf_counter() > deadline:
+            self._threads.ignore_servers()
+            # A thread that uses a client or `trio.from_thread` wakes tasks, so it isn't in the background.
+            if time.perf_counter() - quiet_since > _MAX_BACKGROUND_TIME:
+                self._threads.ignore_background()
+            if time.perf_counter() - started > _MAX_THREAD_TIME:
                 self._give_up_on_threads()
             if while_threads_work is not None:
                 while_threads_work()
+            self._have_tasks_run = False
             await self._wait_for_tasks(POLL_INTERVAL)
+            if self._have_tasks_run:
+                quiet_since = time.perf_counter()
 
     async def wait_for_io(self) -> None:
         """Let a little real time pass, in which tasks can receive real I/O."""
@@ -175,6 +189,10 @@ class VirtualLoop(trio.abc.Instrument):
         atexit.register(gc.freeze)
         self._is_abandoning = True
         await trio.lowlevel.cancel_shielded_checkpoint()
+
+    def before_task_step(self, task: trio.lowlevel.Task) -> None:
+        if task is not self._waiting_task:
+            self._have_tasks_run = True
 
     def before_io_wait(self, timeout: float) -> None:
         # The loop reads the clock before it runs the next task, so no task sees the failure.
