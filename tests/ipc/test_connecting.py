@@ -83,6 +83,13 @@ async def test_call_on_lost_connection_is_a_checkpoint():
                 await vq.getinfo()
 
 
+async def test_call_on_closed_handle_is_a_checkpoint():
+    async with simulated_cluster(1) as cluster, cluster.connect() as vq:
+        await vq.aclose()
+        with trio.testing.assert_checkpoints(), pytest.raises(BadHandle):
+            await vq.getinfo()
+
+
 def test_initialize_can_run_as_asyncio_task(simulated_cluster_in_thread):
     async def under_asyncio(address):
         task = asyncio.create_task(Votequorum.initialize(address=address))

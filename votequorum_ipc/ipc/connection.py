@@ -421,7 +421,6 @@ class Connection:
         except RuntimeError as error:
             raise self._wrong_backend() from error
         if self._exchange.error is not None or not self._lifetime.is_accessible():
-            self._lifetime.check_open()
             # A loop that retries the call must not starve the other tasks.
             await self._backend.let_others_run()
             self._lifetime.check_connected()
