@@ -78,7 +78,7 @@ def check_application(
     Args:
         application: An async function, called as `application(node, address, state)` once for each node. It
             keeps running while its daemon is down, and is cancelled at the end. The clock waits for its
-            threads, but not for processes or real I/O.
+            threads, but not for background threads, processes or real I/O.
         config: The cluster's configuration.
         schedule: A case from `strategies.happenings`, or your own events.
         state_factory: Creates the object in which the application records what it does, such as `set` or a
