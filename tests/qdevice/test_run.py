@@ -617,6 +617,20 @@ async def test_raises_if_device_is_renamed_or_unregistered(
     assert re.search(text, str(raised))
 
 
+@pytest.mark.parametrize("existing", ["Qdevice", "disk"])
+@pytest.mark.parametrize("node", [1, 2], ids=["local", "remote"])
+async def test_name_conflict_mentions_pcs(
+    autojump_clock, pair: SimulatedCluster, existing: str, node: int
+) -> None:
+    """Clearing the name is not enough under pcs, which keeps failing until its unit is replaced."""
+    async with await pair.connect(node) as exited:
+        await exited.qdevice_register(existing)
+    refused = await _raised(lambda: run_qdevice("mine", yes, address=pair.address(1)))
+    assert type(refused) is Exist
+    assert ("pcs" in str(refused)) == (existing == "Qdevice")
+    assert ("docs/cluster-stacks.md" in str(refused)) == (existing == "Qdevice")
+
+
 async def test_run_qdevice_raises_if_it_cannot_start(autojump_clock, pair: SimulatedCluster) -> None:
     address = pair.address(1)
     async with QuorumDevice("device", address=address):

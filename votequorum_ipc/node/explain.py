@@ -20,6 +20,7 @@ CLEAR_DEVICE_NAME: Final = (
     "once all nodes are up, stop the quorum device on every node, run 'votequorum-ipc qdevice unregister' "
     "on each node where a device is still registered, and start your device again"
 )
+PCS_HINT: Final = "pcs starts corosync-qdevice for any device, so with pcs, first read docs/cluster-stacks.md"
 
 
 def why_not_quorate(status: ClusterStatus) -> str:
@@ -364,7 +365,7 @@ def corosync_qdevice_remark(status: ClusterStatus) -> str:
     return (
         "corosync-qdevice's name is registered, but no device is polling on "
         f"{names_label(silent, status.names)}: if you use corosync-qdevice, check that it is running there; "
-        f"if it was started by mistake, as pcs does, its name blocks your device, so {CLEAR_DEVICE_NAME}"
+        f"otherwise, its name blocks your device, so {CLEAR_DEVICE_NAME} ({PCS_HINT})"
     )
 
 

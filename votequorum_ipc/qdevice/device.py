@@ -32,7 +32,8 @@ from .._util.printing import printable
 from ..errors import Access, CsError, Exist, InvalidParam, Library, MessageError, NotExist, Timeout
 from ..ipc import Address
 from ..ipc.handshake import nothing_listens
-from ..node.explain import CLEAR_DEVICE_NAME
+from ..node.explain import CLEAR_DEVICE_NAME, PCS_HINT
+from ..node.margin import is_corosync_qdevice
 from ..node.votes import ConfiguredVotes
 from ..retry import Backoff, retry
 from ..types import (
@@ -570,11 +571,14 @@ def _loop_deadline(voting_round: Round) -> float:
 def _explain_name_conflict(name: str, info: NodeInfo) -> str:
     """Never advise taking the existing name: it may belong to a device that decides differently."""
     existing = info.qdevice_name
+    remedy = CLEAR_DEVICE_NAME
+    if is_corosync_qdevice(info):
+        remedy += f" ({PCS_HINT})"
     if InfoFlags.QDEVICE_REGISTERED in info.flags:
         return (
             f"cannot register quorum device {name!r}: {existing!r} is already registered on this node; "
-            "if the node has quorum without it, stop that device first. If its program has exited, as "
-            f"corosync-qdevice does when pcs starts it, clear the name: {CLEAR_DEVICE_NAME}"
+            "if the node has quorum without it, stop that device first. If its program has exited, "
+            f"clear the name: {remedy}"
         )
     # Each node remembers the device name until the last device in its partition has been unregistered. As
     # long as a node remembers the name, it announces that name to all other nodes at each membership change
@@ -582,7 +586,7 @@ def _explain_name_conflict(name: str, info: NodeInfo) -> str:
     return (
         f"cannot register quorum device {name!r}: {existing!r} is already registered on another node. "
         "All nodes must run the same device, so once all are up, stop that device first. If it isn't "
-        f"running, its name is left over: {CLEAR_DEVICE_NAME}. If the name remains, start and stop that "
+        f"running, its name is left over: {remedy}. If the name remains, start and stop that "
         "device with this command, which never votes: "
         f"votequorum-ipc qdevice run --exec false --name {shlex.quote(existing)}"
     )
