@@ -365,7 +365,7 @@ def corosync_qdevice_remark(status: ClusterStatus) -> str:
     return (
         "corosync-qdevice's name is registered, but no device is polling on "
         f"{names_label(silent, status.names)}: if you use corosync-qdevice, check that it is running there; "
-        f"otherwise, its name blocks your device, so {CLEAR_DEVICE_NAME} ({PCS_HINT})"
+        f"if you use another device, that name blocks it, so {CLEAR_DEVICE_NAME} ({PCS_HINT})"
     )
 
 
