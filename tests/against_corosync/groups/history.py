@@ -87,6 +87,8 @@ class Piece:
     seen: array[int] = field(default_factory=lambda: array("Q"))
     following: Any = None
     """The next ring; None for the last piece of a log."""
+    previous: Any = None
+    """The previous ring; None for the first piece of a log."""
 
 
 class Member:
@@ -132,7 +134,7 @@ class Member:
                 piece.ring = ring
             elif piece.ring != ring:  # who joins while a ring forms is told of it twice
                 piece.following = ring
-                self.pieces.append(Piece(ring))
+                self.pieces.append(Piece(ring, previous=piece.ring))
         elif kind == "confchg":
             for changes in values:
                 for (node, pid), reason in changes.items():
@@ -206,8 +208,11 @@ class History:
             await self.each(does)
 
 
-async def run(world: World, seed: int, *, burst: int, messages: int) -> None:
-    """Play a history until at least `messages` messages have been sent, and judge it."""
+async def run(world: World, seed: int, *, burst: int, messages: int, lossy_merges: bool = False) -> None:
+    """Play a history until at least `messages` messages have been sent, and judge it.
+
+    With `lossy_merges`, members may miss the first messages of a sender that comes from another ring.
+    """
     async with AsyncExitStack() as stack:
         history = History(world, stack)
         try:
@@ -220,12 +225,31 @@ async def run(world: World, seed: int, *, burst: int, messages: int) -> None:
                 await history.step(word, node)
                 await history.each(Member.catch_up)
             await history.end()
-            judge(history.every)
+            judge(history.every, lossy_merges)
         except AssertionError as error:
             raise AssertionError(f"seed {seed}, {history.steps}: {error}") from error
 
 
-def judge(members: Sequence[Member]) -> None:
+def _without_lost_messages(seen: array[int], other: array[int]) -> array[int]:
+    """Remove the messages with which a sender begins in `seen`, if `other` lacks them.
+
+    totem packs queued messages into frames. If a sender's first frame after a merge continues a frame from
+    its old ring, the nodes from other rings discard it (see `totempg_deliver_fn` in exec/totempg.c).
+    """
+    common = {*other}
+    begun = set()
+    kept = array("Q")
+    for key in seen:
+        sender = key >> 32
+        if key in common:
+            begun.add(sender)
+        is_message = key >> 56 in NODES
+        if sender in begun or not is_message:
+            kept.append(key)
+    return kept
+
+
+def judge(members: Sequence[Member], lossy_merges: bool) -> None:
     """Whoever goes from one ring to the same next one has seen the same, in the same order; all others have
     seen what they have in common in one order."""
     for one, other in itertools.combinations(members, 2):
@@ -236,6 +260,8 @@ def judge(members: Sequence[Member]) -> None:
                 continue
             if ours.following == theirs.following and ours.following:
                 seen = [ours.seen, theirs.seen]
+                if lossy_merges and ours.previous != theirs.previous:
+                    seen = [_without_lost_messages(*seen), _without_lost_messages(*reversed(seen))]
                 if ours is one.pieces[0] or theirs is other.pieces[0]:
                     # Who joined in this ring has only its end.
                     length = min(map(len, seen))

@@ -25,7 +25,7 @@ async def test_real_cpg_members_see_same_events(
 ) -> None:
     world = Real(start_cluster(Config(nodes=three_nodes(), transport=transport)))
     with trio.fail_after(120):
-        await run(world, seed=5, burst=50, messages=1000)
+        await run(world, seed=5, burst=50, messages=1000, lossy_merges=True)
 
 
 @pytest.mark.extended
