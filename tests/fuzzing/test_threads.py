@@ -329,7 +329,8 @@ def record_lease_holders(directory, fault):
 
     async def serve(node, address, holders):
         async def work():
-            terms.append((node, trio.current_time()))
+            # The threads of two nodes can race, which reorders the tasks of one instant.
+            terms.append((node, round(trio.current_time(), 3)))
             holders.add(node)
             try:
                 await trio.sleep_forever()

@@ -212,6 +212,7 @@ class LeaseDirectory:
     def __init__(self, directory: str | os.PathLike[str]) -> None:
         self._directory = Path(directory)
         self._thread = threading.Thread()
+        self._result: concurrent.futures.Future[Any] = concurrent.futures.Future()
 
     async def read(self) -> tuple[int, bytes] | None:
         """See `LeaseStore.read`."""
@@ -236,6 +237,7 @@ class LeaseDirectory:
                 result.set_exception(error)
 
         await self._wait_for_thread()
+        self._result = result
         self._thread = threading.Thread(target=run, daemon=True)
         self._thread.start()
         # Sleep even if the thread has finished already, so that its speed doesn't affect a mock clock.
@@ -245,7 +247,8 @@ class LeaseDirectory:
 
     async def _wait_for_thread(self) -> None:
         backoff = Backoff(_INITIAL_POLL_DELAY, _MAX_POLL_DELAY)
-        while self._thread.is_alive():
+        # A thread stays alive for a moment after its work. In a forked child, it is dead without a result.
+        while self._thread.is_alive() and not self._result.done():
             await sleep(backoff.pause())
 
     def _read(self) -> tuple[int, bytes] | None:
