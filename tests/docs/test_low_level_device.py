@@ -89,6 +89,7 @@ def interrupted(self, operation, *args):
     guarded(self, lambda *args: (signal.raise_signal(signal.SIGINT), operation(*args)), *args)
 
 async def interrupted_poll(*args):
+    Votequorum.qdevice_poll = qdevice_poll  # A second SIGINT would interrupt the cleanup.
     Exchange._guarded = interrupted
     await qdevice_poll(*args)
 
