@@ -88,13 +88,25 @@ def test_bad_arguments_or_input_are_rejected(words, code, message):
     assert message in result.output
 
 
-def test_unknown_service_is_named():
+def strace_of_request(service):
+    address = f"/dev/shm/qb-1-2-3-aB4cD5/qb-{service}-request"
     escaped = "".join(f"\\x{byte:02x}" for byte in SETEXPECTED)
-    result = decode(
-        'connect(4, {sa_family=AF_UNIX, sun_path=@"/dev/shm/qb-1-2-3-aB4cD5/qb-shop-request"}, 110) = 0\n'
+    return (
+        f'connect(4, {{sa_family=AF_UNIX, sun_path=@"{address}"}}, 110) = 0\n'
         f'sendto(4, "{escaped}", 24, 0, NULL, 0) = 24\n'
     )
+
+
+def test_unknown_service_is_named():
+    result = decode(strace_of_request("shop"))
     assert (result.output, result.exit_code) == ("message of the unknown service 'shop': id 1, 24 bytes\n", 1)
+
+
+@pytest.mark.parametrize(("server", "words"), [("mine-votequorum", []), ("witness", ["votequorum"])])
+def test_renamed_server_is_decoded(server, words):
+    result = decode(strace_of_request(server), *words)
+    assert "setexpected" in headings(result)[0]
+    assert result.exit_code == 0
 
 
 @pytest.mark.slow

@@ -115,6 +115,7 @@ def _split_messages(data: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def _explain_all(services: Sequence[str], sequences: Sequence[Pasted]) -> Iterator[_Explanation]:
+    is_service_named = len(services) == 1
     for sequence in sequences:
         for offset, message in _split_messages(sequence.data):
             location = ""
@@ -122,11 +123,14 @@ def _explain_all(services: Sequence[str], sequences: Sequence[Pasted]) -> Iterat
                 location += f"line {sequence.line}: "
             if offset:
                 location += f"at {offset:#x}: "
-            if sequence.service is not None and sequence.service not in KNOWN_SERVICES:
+            if sequence.service in KNOWN_SERVICES:
+                candidates: Sequence[str] = [sequence.service]
+            elif sequence.service is None or is_service_named:
+                candidates = services
+            else:
                 text = f"message of the unknown service {sequence.service!r}: {describe_opaque(message)}"
                 yield _Explanation(location + text, is_valid=False)
                 continue
-            candidates = services if sequence.service is None else [sequence.service]
             try:
                 for text in _interpretations(candidates, message, sequence.from_server):
                     yield _Explanation(location + text, is_valid=True)

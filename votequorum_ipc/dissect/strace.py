@@ -83,10 +83,13 @@ class Sockets:
 
 def _service_at(address: bytes) -> str:
     name = address.strip(b"\0").decode("utf-8", "replace").rpartition("/")[2]
-    if data_socket := _DATA_SOCKET.fullmatch(name):
-        return data_socket[1]
-    # The socket for the handshake. A simulator's address has a prefix.
+    data_socket = _DATA_SOCKET.fullmatch(name)
+    if data_socket:
+        name = data_socket[1]
+    # The name of a simulator or a test server has a prefix.
     last_word = re.split(r"[\W_]", name)[-1]
     if last_word in KNOWN_SERVICES:
         return last_word
+    if data_socket:
+        return name
     return OTHER
