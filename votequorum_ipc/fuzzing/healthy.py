@@ -20,13 +20,23 @@ from hypothesis.errors import NoSuchExample, Unsatisfiable
 from ..errors import CsError
 from ..strategies.plausible import NoPlausibleValue, plausible_fields, plausible_value
 from ..strategies.values import fields_of, is_registered, named_fields
-from ..wire import Layout
+from ..wire import Kind, Layout, ServiceMessages
 
 _SEARCH: Final = settings(max_examples=200, phases=[Phase.generate], database=None, verbosity=Verbosity.quiet)
 
 
 class NoValidMessage(TypeError):
     """We can't find values that satisfy a message's declaration."""
+
+
+def prepare_strategies(service: ServiceMessages) -> None:
+    """Create the strategies that `healthy_fields` will need. In a new project, this can take seconds."""
+    for layout in service.layouts:
+        if layout.kind is Kind.REQUEST:
+            continue
+        with contextlib.suppress(Exception):  # An error only matters if the server sends the message.
+            if is_registered(layout) or any(_fields_without_plausible_value(layout)):
+                fields_of(layout)
 
 
 def healthy_fields(layout: Layout, header: Mapping[str, int], preferred: Mapping[str, Any]) -> dict[str, Any]:

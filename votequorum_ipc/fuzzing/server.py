@@ -19,7 +19,7 @@ from ..addresses import KNOWN_SERVICES, locate
 from ..strategies import ServerScript
 from ..strategies.services import Services, resolve_services
 from ..wire import ServiceMessages
-from .healthy import NoValidMessage
+from .healthy import NoValidMessage, prepare_strategies
 from .scripted import IDLE_TIMEOUT as IDLE_TIMEOUT
 from .scripted import ScriptedServer as ScriptedServer
 from .scripted import Session
@@ -85,6 +85,8 @@ def running_server(
     address = address or f"@hostile-{os.getpid()}-{next(_server_numbers)}-{{service}}"
     server = RunningServer(address, Session(script, activity_limit), idle_timeout)
     declarations = resolve_services(services or script.services or KNOWN_SERVICES)
+    for service in declarations:
+        prepare_strategies(service)  # A client that had to wait for this could time out.
     with contextlib.ExitStack() as stack:
         listeners = {}
         for service in declarations:

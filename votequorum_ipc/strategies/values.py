@@ -6,13 +6,16 @@ limits the amount of data in a case, so long lists and strings are built from a 
 
 from __future__ import annotations
 
+import contextlib
 import functools
+import warnings
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 import construct as c
 from hypothesis import reject
 from hypothesis import strategies as st
+from hypothesis.errors import HypothesisSideeffectWarning
 
 from ..wire import Layout
 from ..wire.fields import CharArray, CountedField, CountOf, ListOf, MarName, Tupled, fixed_size, unnamed
@@ -476,7 +479,11 @@ def _prepared(strategy: st.SearchStrategy[Any]) -> st.SearchStrategy[Any]:
     In a new project, a strategy for text takes seconds to build its Unicode tables. During a draw, that would
     fail the `too_slow` health check.
     """
-    strategy.validate()
+    # The first draw reports any error. Until then, a `deferred` strategy may use names that aren't defined.
+    with warnings.catch_warnings(), contextlib.suppress(Exception):
+        # hypothesis discourages this work while pytest loads conftest.py.
+        warnings.simplefilter("ignore", HypothesisSideeffectWarning)
+        strategy.validate()
     return strategy
 
 
