@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from votequorum_ipc import Library, ipc, wire
 from votequorum_ipc.fuzzing import check_client, hostile_server
-from votequorum_ipc.strategies import Lie, ServerScript, register_strategy
+from votequorum_ipc.strategies import AlmostValid, Frame, Lie, ServerScript, register_strategy
 from votequorum_ipc.strategies.cases import Emit, Fault
 from votequorum_ipc.strategies.mutations import mutation_sites
 
@@ -67,6 +67,16 @@ async def test_body_error_reports_success(bank, field):
     bank.fuzz_hints = wire.FuzzHints(success_code=0)
     bank.response("get", 1, "error" / field)
     assert await call(bank, bank.request("get", 1).encode()) == struct.pack("=i4xi4xi4xi", 1, 28, 0, 0)
+
+
+@pytest.mark.parametrize("source", ["default", "layout"])
+async def test_body_error_uses_declared_value(bank, source):
+    """The header reports CS_OK, but the body's `error` is an errno."""
+    errno = c.Default(c.Int32sn, 0) if source == "default" else c.Int32sn
+    response = bank.response("get", 1, "error" / errno)
+    if source == "layout":
+        register_strategy(response, st.just({"error": 0}))
+    assert await call(bank, bank.request("get", 1).encode()) == struct.pack("=i4xi4xi4xi", 1, 28, 1, 0)
 
 
 async def test_registered_layout_is_used(bank):
@@ -173,3 +183,17 @@ def test_body_size_is_mutated_as_a_count(bank):
     sites = mutation_sites(layout, layout.encode(id=1, size=1, data=b"a"))
     kinds = {site.start: site.kind for site in sites if site.kind is not Lie.PADDING}
     assert kinds == {0: Lie.ID, 8: Lie.SIZE, 16: Lie.FIELD, 20: Lie.COUNT}
+
+
+@pytest.mark.parametrize("name", ["size", "header_size"])
+def test_size_lie_changes_the_header(bank, name):
+    bank.request("read", 1, "size" / c.Int32un)
+    message = AlmostValid(Frame("bank", "read request", {"size": 9}, declaration=bank), Lie.SIZE, name, 99)
+    assert bytes(message) == struct.pack("=i4xi4xI", 1, 99, 9)
+
+
+@pytest.mark.parametrize("name", ["id", "header_id"])
+def test_id_lie_changes_the_header(bank, name):
+    bank.request("read", 1, "id" / c.Int32un)
+    message = AlmostValid(Frame("bank", "read request", {"id": 9}, declaration=bank), Lie.ID, name, 99)
+    assert bytes(message) == struct.pack("=i4xi4xI", 99, 20, 9)

@@ -12,7 +12,7 @@ from ..errors import MessageError
 from ..strategies.actions import Changes
 from ..strategies.c_libraries import OPAQUE_FIELDS
 from ..strategies.services import is_built_in
-from ..strategies.values import named_fields
+from ..strategies.values import is_registered, named_fields
 from ..wire import Kind, Layout, ServiceMessages, identify, message_id
 from ..wire.fields import accepts
 from ..wire.layout import CS_OK, RESPONSE_HEADER
@@ -132,13 +132,24 @@ class Responder:
             header[layout._header.id] = self._serial_number
         if layout._header.error is not None:
             header[layout._header.error] = self._service.fuzz_hints.success_code
-        # An `error` in the body must report success too.
-        known = {"error": self._service.fuzz_hints.success_code} | self._request_fields
+        known = self._successful_body(layout) | self._request_fields
         preferred = {}
         for name, field in named_fields(layout).items():
             if name in known and name not in header and accepts(field, known[name]):
                 preferred[name] = known[name]
         return healthy_fields(layout, header, preferred | template)
+
+    def _successful_body(self, layout: Layout) -> dict[str, Any]:
+        """Return a value that reports success in the body's `error`, unless the layout has a strategy.
+
+        That field can follow another convention than the header's, such as errno.
+        """
+        field = named_fields(layout).get("error")
+        if field is None or is_registered(layout):
+            return {}
+        if isinstance(field, c.Default):
+            return {"error": field.value}
+        return {"error": self._service.fuzz_hints.success_code}
 
 
 def _can_decode(layout: Layout, data: bytes) -> bool:

@@ -19,6 +19,7 @@ from hypothesis import strategies as st
 
 from ..wire import SERVICES, Kind, Layout, ServiceMessages, message_id, service_messages
 from ..wire.fields import MarName
+from ..wire.header_names import PREFIX
 from ..wire.layout import REQUEST_HEADER
 from ..wire.parts import pieces
 from .boundaries import integers_between, lengths
@@ -142,7 +143,9 @@ def describe(message: Frame | AlmostValid | bytes) -> str:
 def mutated(data: bytes, sites: Iterable[Site], lie: Lie, field: str, value: int | bytes) -> bytes:
     """Overwrite one of the sites of a message. Raises `ValueError` if there is no such site."""
     for site in sites:
-        if site.kind is lie and site.name == field:
+        # Only the header has these two sites, so they keep their usual names even if the body uses them too.
+        is_header_site = lie in (Lie.ID, Lie.SIZE) and site.name == PREFIX + field
+        if site.kind is lie and (site.name == field or is_header_site):
             return data[: site.start] + _pack(site, value)[: site.size] + data[site.start + site.size :]
     raise ValueError(f"{lie} does not apply to the field {field!r}")
 
