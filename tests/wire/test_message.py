@@ -249,6 +249,7 @@ def test_parsing_and_building_errors_can_be_copied(clone):
         assert (type(copied), str(copied), copied.path) == (caught.type, str(caught.value), caught.value.path)
 
 
+@pytest.mark.skipif(c.version < (2, 10, 70), reason="construct's compiled Rebuild can't read later fields")
 def test_compiled_struct_fills_in_length_field():
     def compiled(field):
         return c.Struct("count" / CountOf(c.Int8un, "items"), "items" / field).compile()
