@@ -79,6 +79,12 @@ async def test_body_error_uses_declared_value(bank, source):
     assert await call(bank, bank.request("get", 1).encode()) == struct.pack("=i4xi4xi4xi", 1, 28, 1, 0)
 
 
+async def test_body_error_is_not_echoed(bank):
+    request = bank.request("get", 1, "error" / c.Int32sn)
+    response = bank.response("get", 1, "error" / c.Default(c.Int32sn, 0))
+    assert response.decode(await call(bank, request.encode(error=6))).error == 0
+
+
 async def test_registered_layout_is_used(bank):
     request = bank.request("get", None, "tag" / c.Int8un)
     response = bank.response("get", None, "tag" / c.Int8un, *CHECKED)

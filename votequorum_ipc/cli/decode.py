@@ -36,8 +36,9 @@ def command(arguments: tuple[str, ...]) -> None:
     gdb or `strace -xx`.
 
     SERVICE is votequorum, quorum, cmap, cfg or cpg. If you omit SERVICE, each message is tried against all
-    services, and every valid interpretation is shown. If strace's output shows the service of a message, that
-    service is used instead.
+    services, and every valid interpretation is shown. If strace's output shows that a message belongs to one
+    of these services, that service is used instead. A message of any other service is decoded only if you
+    give SERVICE.
 
     Exit status: 0 if all messages were decoded, 1 otherwise.
     """

@@ -132,7 +132,7 @@ class Responder:
             header[layout._header.id] = self._serial_number
         if layout._header.error is not None:
             header[layout._header.error] = self._service.fuzz_hints.success_code
-        known = self._successful_body(layout) | self._request_fields
+        known = self._request_fields | self._successful_body(layout)
         preferred = {}
         for name, field in named_fields(layout).items():
             if name in known and name not in header and accepts(field, known[name]):
@@ -140,9 +140,10 @@ class Responder:
         return healthy_fields(layout, header, preferred | template)
 
     def _successful_body(self, layout: Layout) -> dict[str, Any]:
-        """Return a value that reports success in the body's `error`, unless the layout has a strategy.
+        """Return `{"error": value}`, with the value that means success in the body's `error` field.
 
-        That field can follow another convention than the header's, such as errno.
+        The field's default takes precedence over `success_code`, because the field may be an errno. The
+        result is empty if there is no such field, or if the user has registered a strategy for the layout.
         """
         field = named_fields(layout).get("error")
         if field is None or is_registered(layout):

@@ -143,7 +143,7 @@ def describe(message: Frame | AlmostValid | bytes) -> str:
 def mutated(data: bytes, sites: Iterable[Site], lie: Lie, field: str, value: int | bytes) -> bytes:
     """Overwrite one of the sites of a message. Raises `ValueError` if there is no such site."""
     for site in sites:
-        # Only the header has these two sites, so they keep their usual names even if the body uses them too.
+        # These two lies only apply to the header, so accept "id" for "header_id", and likewise for "size".
         is_header_site = lie in (Lie.ID, Lie.SIZE) and site.name == PREFIX + field
         if site.kind is lie and (site.name == field or is_header_site):
             return data[: site.start] + _pack(site, value)[: site.size] + data[site.start + site.size :]

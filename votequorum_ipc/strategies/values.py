@@ -479,7 +479,7 @@ def _prepared(strategy: st.SearchStrategy[Any]) -> st.SearchStrategy[Any]:
     In a new project, a strategy for text takes seconds to build its Unicode tables. During a draw, that would
     fail the `too_slow` health check.
     """
-    # The first draw reports any error. Until then, a `deferred` strategy may use names that aren't defined.
+    # Ignore errors, which the first draw reports: a `deferred` strategy may use a name that is defined later.
     with warnings.catch_warnings(), contextlib.suppress(Exception):
         # hypothesis discourages this work while pytest loads conftest.py.
         warnings.simplefilter("ignore", HypothesisSideeffectWarning)
