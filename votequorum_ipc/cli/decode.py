@@ -12,14 +12,13 @@ import click
 
 from ..addresses import KNOWN_SERVICES
 from ..dissect import describe, describe_opaque
-from ..dissect.extracted import MAX_BYTES, Pasted
+from ..dissect.extracted import MAX_BYTES, Pasted, declared_size
 from ..dissect.pasted import pasted
 from ..errors import MessageError
 from ..wire import identify, message_id
 from .common import FAILED, exit_with_error, printable
 
 _HEADER_SIZE: Final = 16
-_SIZE_FIELD: Final = slice(8, 12)
 
 
 class _Explanation(NamedTuple):
@@ -96,10 +95,6 @@ def _extract_bytes(raw: bytes) -> list[Pasted]:
     return pasted(raw.decode("utf-8", "replace"))
 
 
-def _declared_size(message: bytes) -> int:
-    return int.from_bytes(message[_SIZE_FIELD], sys.byteorder, signed=True)
-
-
 def _split_messages(data: bytes) -> Iterator[tuple[int, bytes]]:
     """Yield the offset and bytes of each message.
 
@@ -107,7 +102,7 @@ def _split_messages(data: bytes) -> Iterator[tuple[int, bytes]]:
     """
     start = 0
     while start < len(data):
-        size = _declared_size(data[start : start + _HEADER_SIZE])
+        size = declared_size(data[start : start + _HEADER_SIZE])
         remaining = len(data) - start
         if not _HEADER_SIZE <= size <= remaining:
             size = remaining
@@ -148,8 +143,8 @@ def _interpretations(services: Sequence[str], message: bytes, from_server: bool 
     """
     if len(message) < _HEADER_SIZE:
         raise MessageError(f"shorter than the {_HEADER_SIZE}-byte header")
-    if _declared_size(message) != len(message):
-        raise MessageError(f"its header declares a size of {_declared_size(message)} bytes")
+    if declared_size(message) != len(message):
+        raise MessageError(f"its header declares a size of {declared_size(message)} bytes")
 
     directions = [False, True] if from_server is None else [from_server]
     last_error = MessageError(f"unknown id {message_id(message)}")

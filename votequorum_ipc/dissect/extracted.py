@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import sys
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
@@ -12,6 +13,8 @@ MAX_BYTES: Final = 16 << 20
 """The maximum size of the input, in bytes. Data that we expand from repeat counts has the same limit."""
 
 GDB_TRUNCATED: Final = "gdb truncated the output; run 'set print elements 0' and print the value again"
+
+_SIZE_FIELD: Final = slice(8, 12)
 
 _LINE: Final = re.compile(r"(?!\Z)([^\r\n]*)(?:\r\n?|\n|\Z)")
 
@@ -52,3 +55,8 @@ def iter_lines(text: str) -> Iterator[str]:
 
 def line_error(line: int, message: str) -> MessageError:
     return MessageError(message, field=f"line {line}")
+
+
+def declared_size(message: bytes | bytearray) -> int:
+    """Return the size in a message's header. This doesn't raise if the header is truncated."""
+    return int.from_bytes(message[_SIZE_FIELD], sys.byteorder, signed=True)

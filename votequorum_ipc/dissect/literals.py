@@ -4,18 +4,15 @@ from __future__ import annotations
 
 import contextlib
 import re
-import sys
 from collections.abc import Iterator
 from typing import Final
 
 from ..errors import MessageError
-from .extracted import GDB_TRUNCATED, Pasted, RepeatBudget, iter_lines, line_error
+from .extracted import GDB_TRUNCATED, Pasted, RepeatBudget, declared_size, iter_lines, line_error
 from .strace import OTHER, Sockets, Transfer, without_socket_details
 
 _MIN_MESSAGE_SIZE: Final = 16
 """The size of a request header. We skip shorter strings, such as libqb's one-byte notifications."""
-
-_SIZE_FIELD: Final = slice(8, 12)
 
 _WRAPPED_LINE_END: Final = re.compile(
     r"""
@@ -83,13 +80,9 @@ def _parse_transfer(line: str, number: int, transfer: Transfer) -> Pasted:
     data = _concatenate(line, _SYSCALL_DATA_START, number)
     # Programs also talk to syslog and name services, and some print their output with writev().
     is_doubtful = transfer.service == OTHER or (transfer.service is None and transfer.syscall == "writev")
-    if is_doubtful and _declared_size(data) != len(data):
+    if is_doubtful and declared_size(data) != len(data):
         data = b""
     return Pasted(number, data, transfer.syscall.startswith("recv"), transfer.service or None)
-
-
-def _declared_size(data: bytes | bytearray) -> int:
-    return int.from_bytes(data[_SIZE_FIELD], sys.byteorder)
 
 
 def _concatenate(line: str, start_pattern: re.Pattern[str], number: int) -> bytes:
@@ -134,6 +127,6 @@ def _parse_gdb_string(line: str, position: int, number: int, budget: RepeatBudge
             raise line_error(number, GDB_TRUNCATED)
         position += len(", ")
     # gdb omits the last byte of the array if it is NUL.
-    if _declared_size(data) == len(data) + 1:
+    if declared_size(data) == len(data) + 1:
         data.append(0)
     return bytes(data)
