@@ -73,6 +73,14 @@ def call(request, cluster):
     return partial(request.param, cluster)
 
 
+def call_after(turns, function):
+    """Call `function` after this many turns of the event loop."""
+    if turns:
+        asyncio.get_running_loop().call_soon(call_after, turns - 1, function)
+    else:
+        function()
+
+
 async def take_turns():
     for _ in range(20):
         await asyncio.sleep(0)
@@ -409,18 +417,12 @@ async def test_cancellation_as_function_returns(cluster, turns, uncancels):
     """Either the call has returned already, or it raises the cancellation."""
     accepted = []
 
-    def cancel_after(turns):
-        if turns:
-            asyncio.get_running_loop().call_soon(cancel_after, turns - 1)
-        else:
-            accepted.append(task.cancel())
-
     async def work():
         if uncancels:
             await withdraw_cancellation(task)
         else:
             await time_out()
-        cancel_after(turns)
+        call_after(turns, lambda: accepted.append(task.cancel()))
 
     task = asyncio.create_task(call_as_work(cluster, work))
     await asyncio.wait([task])
@@ -433,12 +435,6 @@ async def test_cancellation_as_function_returns(cluster, turns, uncancels):
 async def test_cancellation_as_function_starts(cluster, monkeypatch, turns):
     running = []
 
-    def cancel_after(turns):
-        if turns:
-            asyncio.get_running_loop().call_soon(cancel_after, turns - 1)
-        else:
-            task.cancel()
-
     async def work():
         running.append(work)
         try:
@@ -446,7 +442,7 @@ async def test_cancellation_as_function_starts(cluster, monkeypatch, turns):
         finally:
             running.remove(work)
 
-    monkeypatch.setattr("votequorum_ipc.running.coroutine._report", lambda *_: cancel_after(turns))
+    monkeypatch.setattr("votequorum_ipc.running.coroutine._report", lambda *_: call_after(turns, task.cancel))
     task = asyncio.create_task(call_as_work(cluster, work))
     await asyncio.wait([task])
     assert task.cancelled()
