@@ -1,10 +1,11 @@
-"""Tests that corosync restores a vote that was cast while the token was lost, and that a device corrects it.
+"""Tests that corosync restores a vote that was cast while the token was lost, and what a device does.
 
 The device runs on node 2, because an idle ring's token rests on node 1, which could still send with it.
 """
 
 from __future__ import annotations
 
+import contextlib
 from functools import partial
 
 import pytest
@@ -13,7 +14,7 @@ import trio
 from harness.config import Config, Device, Node
 from harness.waiting import DEADLINE
 from tests.qdevice.support import CAST, watch
-from votequorum_ipc import NodelistNotification, QuorumNotification, Votequorum
+from votequorum_ipc import Cpg, CpgConfchg, MessageError, NodelistNotification, QuorumNotification, Votequorum
 from votequorum_ipc.qdevice import QuorumDevice
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("no_withdrawal_timeout")]
@@ -86,10 +87,48 @@ async def test_device_corrects_old_vote(start_cluster, old_vote):
             view = await device.next_view()
             await device.cast(old_vote, view)
             cluster.isolate(2)
-            await device.cast(not old_vote, view)
-            await device.cast(old_vote, view)
+            async with Votequorum.initialize() as vq:  # `cast` would hold back the yes.
+                await vq.qdevice_poll("device", not old_vote, view.ring_id)
+                await vq.qdevice_poll("device", old_vote, view.ring_id)
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(keep_voting, device)
                 decisions = [await node.settled(2) for _ in range(3)]
                 nursery.cancel_scope.cancel()
     assert decisions == [not old_vote, old_vote, not old_vote]
+
+
+async def test_killed_device_leaves_no_yes(start_cluster):
+    cluster = start_cluster(pair(sync_timeout=1))
+    with cluster[2].namespace():
+        async with watch(cluster[2]) as (node,):
+            async with QuorumDevice("device", leave_registered=True) as device:
+                await device.cast(False)
+                cluster.isolate(2)
+                with contextlib.suppress(MessageError):  # On a busy machine, the new ring may have formed.
+                    await device.cast(True)
+            assert not await node.settled(2)
+            await flush_totem_queue()
+            assert not await node.quorate()
+
+
+async def flush_totem_queue():
+    async with Cpg.initialize() as cpg:
+        with trio.fail_after(DEADLINE):
+            await cpg.join("flush")
+            await next_of(cpg, CpgConfchg)
+
+
+async def test_successor_votes_for_waiting_ring(start_cluster):
+    """The successor has not seen the ring form, but corosync refuses its probe."""
+    cluster = start_cluster(pair())
+    with cluster[2].namespace():
+        async with watch(cluster[2]) as (node,):
+            async with QuorumDevice("device", leave_registered=True) as predecessor:
+                await predecessor.cast(False)
+                await flush_totem_queue()
+                cluster.isolate(2)
+                with trio.fail_after(DEADLINE):
+                    await predecessor.changed()
+            async with QuorumDevice("device") as successor:
+                await successor.cast(True)
+                assert await node.settled(2)

@@ -60,7 +60,8 @@ async def split_after(cluster, device, old_vote):
     view = await device.next_view()
     await device.cast(not old_vote, view)
     cluster.partition({1}, {2})
-    await device.cast(old_vote, view)
+    async with await cluster.connect(1) as vq:
+        await vq.qdevice_poll("device", old_vote, view.ring_id)  # `cast` would hold back a yes.
     cluster.advance(10)
 
 

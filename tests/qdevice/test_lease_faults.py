@@ -1,10 +1,11 @@
-"""Tests a `Lease`, and a lock on top of it, with `check_application` and a store that is unreliable.
+"""Tests a `Lease`, and a lock on top of it, with `check_application`, an unreliable store and killed devices.
 
 The generated searches are `thorough`. The other tests replay schedules that once broke a guarantee.
 """
 
 from __future__ import annotations
 
+import contextlib
 import enum
 import itertools
 import logging
@@ -19,9 +20,10 @@ import trio
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from votequorum_ipc import QuorumState, QuorumView, run_while_quorate, watch_quorum
+from votequorum_ipc import Library, QuorumState, QuorumView, run_while_quorate, watch_quorum
 from votequorum_ipc.cluster import ClusterConfig
 from votequorum_ipc.fuzzing import check_application
+from votequorum_ipc.node.token_probe import TokenProbe
 from votequorum_ipc.qdevice import Lease, run_qdevice
 from votequorum_ipc.strategies import Happening, fuzz_settings, happenings
 from votequorum_ipc.testing import DeviceConfig, SimulatedCluster, configuration
@@ -36,7 +38,10 @@ CONFIGS = {
 SCHEDULES_PER_CONFIG = 50
 
 STARTUP = Happening("advance", (5,))
-"""Lets all devices register, because `run_qdevice` raises if its first registration fails."""
+"""Lets all devices register."""
+
+RESTART_DELAYS = (45, 1, 12)
+"""How long a device stays down after successive kills, in seconds. The longest exceeds `vote_life`."""
 
 FAULTS_AFTER_LAST_EVENT = 15
 """For how many seconds the store keeps failing after a schedule's last event."""
@@ -58,6 +63,8 @@ class Fault(enum.Enum):
     SLOW_REQUEST = enum.auto()
     SLOW_RESPONSE = enum.auto()
     HANG = enum.auto()
+    KILL = enum.auto()
+    """The device is killed during the call."""
 
 
 Faults = Callable[[int, float], Fault | None]
@@ -72,6 +79,9 @@ class State:
     views: dict[int, QuorumView] = field(default_factory=dict)
     workers: set[int] = field(default_factory=set)
 
+    def record_fault(self, until):
+        self.last_fault_at = max(self.last_fault_at, until)
+
     def has_recovered(self, recovery_time):
         return trio.current_time() >= self.last_fault_at + recovery_time
 
@@ -79,7 +89,8 @@ class State:
 class UnreliableStore:
     """One node's connection to the record in the `State`."""
 
-    def __init__(self, state, node):
+    def __init__(self, state, node, kill):
+        self._kill = kill
         self._state = state
         self._node = node
         self._delays = itertools.cycle([1.5, 0.4, 4, 0.9])
@@ -100,10 +111,12 @@ class UnreliableStore:
         await trio.lowlevel.checkpoint()
         fault = self._state.faults(self._node, trio.current_time())
         if fault is not None:
-            self._state.last_fault_at = trio.current_time()
+            self._state.record_fault(until=trio.current_time())
+        if fault is Fault.KILL:
+            self._kill()
         if fault is Fault.ERROR:
             raise OSError("the store is unreachable")
-        if fault is Fault.HANG:
+        if fault in (Fault.HANG, Fault.KILL):
             await trio.sleep_forever()
         if fault is Fault.SLOW_REQUEST:
             await trio.sleep(next(self._delays))
@@ -128,21 +141,27 @@ def random_faults(seed, schedule):
 
     def faults(node, time):
         if 1 < time < last_event_at + FAULTS_AFTER_LAST_EVENT and chance.random() < 0.1:
-            return chance.choices(list(Fault), weights=[4, 2, 2, 2, 1])[0]
+            return chance.choices(list(Fault), weights=[4, 2, 2, 2, 1, 2])[0]
         return None
 
     return faults
 
 
-def start_device(nursery, node, address, state):
-    lease = Lease(UnreliableStore(state, node))
-    nursery.start_soon(partial(run_qdevice, "lease", lease, address=address))
+async def supervise_device(node, address, state):
+    """To corosync, a device that is cancelled with `leave_registered` looks like a killed one."""
+    for delay in itertools.cycle(RESTART_DELAYS):
+        # `run_qdevice` raises if corosync exits during its first registration.
+        with trio.CancelScope() as process, contextlib.suppress(Library):
+            lease = Lease(UnreliableStore(state, node, kill=process.cancel))
+            await run_qdevice("lease", lease, address=address, leave_registered=True, wait_for_corosync=True)
+        state.record_fault(until=trio.current_time() + delay)
+        await trio.sleep(delay)
 
 
 async def device_and_watcher(node, address, state):
     await trio.sleep(node / 10)  # Node 1 gets the lease.
     async with trio.open_nursery() as nursery, watch_quorum(address) as watcher:
-        start_device(nursery, node, address, state)
+        nursery.start_soon(supervise_device, node, address, state)
         async for view in watcher:
             state.views[node] = view
 
@@ -156,7 +175,7 @@ async def device_and_lock(node, address, state):
             state.workers.remove(node)
 
     async with trio.open_nursery() as nursery:
-        start_device(nursery, node, address, state)
+        nursery.start_soon(supervise_device, node, address, state)
         await run_while_quorate(work, lock="work", address=address)
 
 
@@ -201,7 +220,7 @@ def check_lease(config: ClusterConfig, schedule, faults, always=one_quorate_part
         state_factory=partial(State, faults),
         always=always,
         eventually=quorum_returns,
-        settle_time=FAULTS_AFTER_LAST_EVENT + LEASE_RECOVERY,
+        settle_time=FAULTS_AFTER_LAST_EVENT + max(RESTART_DELAYS) + LEASE_RECOVERY,
     )
 
 
@@ -213,7 +232,7 @@ def check_lock(config: ClusterConfig, schedule, faults):
         state_factory=partial(State, faults),
         always=one_worker,
         eventually=work_resumes,
-        settle_time=FAULTS_AFTER_LAST_EVENT + LOCK_RECOVERY,
+        settle_time=FAULTS_AFTER_LAST_EVENT + max(RESTART_DELAYS) + LOCK_RECOVERY,
     )
 
 
@@ -223,7 +242,29 @@ SPLIT = (STARTUP, Happening("partition", ((1,),)))
 """The link breaks at about 5 s, and corosync notices at about 12 s. The devices vote every two seconds."""
 
 
-def test_old_yes_is_withdrawn():
+@pytest.fixture
+def without_cpg(monkeypatch):
+    """Devices can't probe for the token, so they leave their yes in totem's queue."""
+
+    async def fail(probe):
+        raise Library("cpg is unreachable")
+
+    monkeypatch.setattr(TokenProbe, "start", fail)
+
+
+@pytest.mark.parametrize("killed_at", [10, 11])
+def test_killed_device_leaves_no_yes(killed_at):
+    """Node 2 decides no, then yes for the old ring, and is killed before or during the synchronization."""
+
+    def faults(node, time):
+        if node == 2 and 6 < time < 8:
+            return Fault.ERROR
+        return Fault.KILL if node == 2 and killed_at < time < 15 else None
+
+    check_lease(CONFIGS["2+1"], SPLIT, faults)
+
+
+def test_old_yes_is_withdrawn(without_cpg):
     """Node 2 votes no, yes for the old ring, and no for the new ring."""
 
     def faults(node, time):
@@ -232,7 +273,7 @@ def test_old_yes_is_withdrawn():
     check_lease(CONFIGS["2+1"], SPLIT, faults)
 
 
-def test_old_yes_is_withdrawn_if_store_hangs():
+def test_old_yes_is_withdrawn_if_store_hangs(without_cpg):
     """Node 2 never votes on the new ring, so corosync has no timer that would end the old yes."""
 
     def faults(node, time):

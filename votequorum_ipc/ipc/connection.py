@@ -24,7 +24,7 @@ from .exchange import CallbackWaiter, PendingCall, Undo, Waiter
 from .handshake import Setup
 from .lifetime import Lifetime
 from .resources import Resources
-from .transport import Transport
+from .transport import FLOW_CONTROL_PAUSED, Transport
 from .waiting import Waiting
 
 
@@ -353,6 +353,11 @@ class Connection:
         data.
         """
         self._exchange.pause_when_full()
+
+    def _is_paused(self) -> bool:
+        """Return whether the server has temporarily stopped reading requests."""
+        self._lifetime.check_open()
+        return self._transport.flow_control() == FLOW_CONTROL_PAUSED
 
     def has_news(self) -> bool:
         """Return True if an event is pending or the connection is unusable. Doesn't consume the event."""

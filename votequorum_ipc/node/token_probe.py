@@ -15,8 +15,11 @@ from typing import Final
 
 from .._runtime.silence import move_on_after_silence, wait_for_daemon
 from ..cpg import SERVICE, Cpg
-from ..ipc import connect, sibling
+from ..errors import TryAgain
+from ..ipc import Connection, connect, sibling
 from ..types.cpg import _PROBE_GROUP_PREFIX, CpgConfchg
+from ..wire.call import Call
+from ..wire.cpg import JOIN, JOIN_RESPONSE
 from .services import ReconnectBackoff, Reconnecting, Services
 
 _JOIN_WAIT: Final = 0.03
@@ -40,6 +43,25 @@ class TokenProbe:
         """
         return await self._cpg.call(self._join)
 
+    async def start(self) -> Connection:
+        """Start a new join. Return the connection, which has news when `has_completed` is worth calling.
+
+        Raises:
+            TryAgain: If corosync accepts no join, as during a synchronization.
+            CsError: If cpg is unavailable.
+        """
+        await self.reset()
+        return await self._cpg.call(self._join_without_retry)
+
+    def has_completed(self) -> bool:
+        """Return whether the join of `start` has completed since the last call.
+
+        Raises:
+            CsError: If the connection was lost.
+        """
+        cpg = self._cpg.current
+        return cpg is not None and _has_joined(cpg)
+
     async def reset(self) -> None:
         """Discard the join, so that only a token that arrives from now on counts."""
         await self._cpg.drop(self._cpg.current)
@@ -62,10 +84,20 @@ class TokenProbe:
             await cpg.join(self._group)
             with move_on_after_silence(_JOIN_WAIT):
                 await wait_for_daemon(lambda: not connection.has_news(), connection.wait_for_news)
-        while (event := cpg.next_event_nowait()) is not None:
-            if isinstance(event, CpgConfchg):
-                return True
-        return False
+        return _has_joined(cpg)
+
+    async def _join_without_retry(self, cpg: Cpg) -> Connection:
+        if cpg.connection._is_paused():
+            raise TryAgain("corosync is synchronizing")
+        await cpg._call(Call(JOIN, JOIN_RESPONSE, group_name=self._group, pid=os.getpid(), flags=0))
+        return cpg.connection
+
+
+def _has_joined(cpg: Cpg) -> bool:
+    while (event := cpg.next_event_nowait()) is not None:
+        if isinstance(event, CpgConfchg):
+            return True
+    return False
 
 
 async def _disconnect(cpg: Cpg) -> None:

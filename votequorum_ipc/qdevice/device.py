@@ -4,7 +4,8 @@ There is no background task: events are read whenever the program calls a method
 ring and deadline of its `View`. `cast` does not send a vote that is late or belongs to another ring, and
 if the ring changes while a vote is in transit, corosync rejects it. See votequorum_qdevice_poll(3).
 
-corosync can replace a vote with an earlier one (see `last_vote`). `next_view` and `changed` correct that.
+corosync can replace a vote with an earlier one (see `last_vote`). `cast` avoids leaving a yes for it to
+restore (see `token_gate`), and `next_view` and `changed` correct any other old vote.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from __future__ import annotations
 import contextlib
 import logging
 import shlex
-from collections.abc import Callable, Collection
+from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final, Self
@@ -34,6 +35,8 @@ from ..ipc import Address
 from ..ipc.handshake import nothing_listens
 from ..node.explain import CLEAR_DEVICE_NAME, PCS_HINT
 from ..node.margin import is_corosync_qdevice
+from ..node.services import Services
+from ..node.token_probe import TokenProbe
 from ..node.votes import ConfiguredVotes
 from ..retry import Backoff, retry
 from ..types import (
@@ -49,6 +52,7 @@ from ..votequorum import Votequorum
 from .last_vote import LastVote
 from .schedule import MAX_VOTE_AGE, Round, Schedule, Timeouts
 from .settings import MODEL_NOT_SET, Settings
+from .token_gate import TokenGate
 from .upstream import find_corosync_qdevice
 from .withdrawal import withdraw
 
@@ -57,6 +61,8 @@ _NAME_LOST: Final = (
     "just after it has unregistered; restart the device, and if that fails, make sure that this node has "
     "quorum without the device's vote, and run 'votequorum-ipc qdevice unregister' before the next restart"
 )
+
+HELD_BACK: Final = "the yes is held back until corosync's token arrives"
 
 _log = logging.getLogger(__name__)
 
@@ -158,6 +164,10 @@ class QuorumDevice:
         self._left_behind: tuple[str, ...] = ()
         self._refuses_minorities = False
         """Whether the vote is known to come from a `Lease`. `run_qdevice` sets this."""
+        self._logs_held_votes = True
+        """False under `run_qdevice`, which logs every ballot."""
+        self._is_holding_back = False
+        """Whether the last `cast` polled with no instead of yes."""
         self._checked_votes: ConfiguredVotes | None = None
         self._registering = False
         """Whether a `qdevice_register` request may be pending in corosync."""
@@ -171,6 +181,7 @@ class QuorumDevice:
         """The latest view's deadline, on the clock of its event loop and as a `steady_time` value."""
         self._votequorum: Votequorum
         self._settings: Settings
+        self._gate: TokenGate
         self._round: Round
 
     @property
@@ -209,7 +220,8 @@ class QuorumDevice:
         """Wait until it's time to vote again, and return the `View` to base the vote on.
 
         A vote is due immediately after registration and after each membership change. It is also due if
-        corosync has stopped counting a yes that is too old to repeat.
+        corosync has stopped counting a yes that is too old to repeat, or if a yes that `cast` held back can
+        now be cast.
 
         Args:
             interval: How often to vote while the membership is stable, in seconds. Capped at one third of
@@ -220,7 +232,7 @@ class QuorumDevice:
             return self._schedule.is_current(self._round) and steady_time() < self._schedule.due(interval)
 
         with move_on_after(self._schedule.due(interval) - steady_time()):
-            await self._handle_events_while(is_too_early)
+            await self._handle_events_while(is_too_early, self._wait_for_event_or_token)
         while True:
             await self._votequorum.dispatch(DispatchFlags.ALL)
             self._round = self._schedule.start_round(steady_time())
@@ -245,12 +257,15 @@ class QuorumDevice:
 
     async def changed(self) -> None:
         """Wait until the membership has changed since the last call to `next_view` or `cast`."""
-        await self._handle_events_while(lambda: self._schedule.is_current(self._round))
+        await self._handle_events_while(lambda: self._schedule.is_current(self._round), self._wait_for_event)
 
     async def cast(self, vote: bool, view: View | None = None) -> None:
         """Report that the device is alive, and whether it votes (votequorum_qdevice_poll(3)).
 
         Unless this is called again, the vote expires after quorum.device.timeout.
+
+        Before the vote changes to yes, this waits up to half a second for corosync's token. If the token
+        doesn't arrive, the device polls with no and logs that, and a later call casts the yes.
 
         Args:
             vote: True to vote, or False to withdraw the vote immediately. You can withdraw the vote even
@@ -350,9 +365,14 @@ class QuorumDevice:
         self._settings = Settings(self._address, self._server_uids)
         stack.push_async_callback(self._settings.aclose)
         self._schedule.timeouts = await self._settings.refresh()
+        probe = TokenProbe(Services(self._address, self._server_uids))
+        stack.push_async_callback(probe.aclose)
+        self._gate = TokenGate(probe, votequorum, self._schedule)
 
-        # This must come first, or the cleanup would unregister corosync-qdevice's device.
-        await retry(self._check_no_corosync_qdevice, deadline=deadline)
+        earlier_flags = (await retry(votequorum.getinfo, deadline=deadline)).flags
+        if InfoFlags.QDEVICE_REGISTERED in earlier_flags:
+            # This must come first, or the cleanup would unregister corosync-qdevice's device.
+            await retry(self._check_no_corosync_qdevice, deadline=deadline)
         stack.push_async_callback(shielded, INFINITY, self._withdraw)
         await self._register(deadline)
         self._left_behind = ()
@@ -366,13 +386,26 @@ class QuorumDevice:
             await votequorum.dispatch(DispatchFlags.ONE)
         self._round = self._schedule.current_round(steady_time())
 
+        if InfoFlags.QDEVICE_CAST_VOTE in earlier_flags:
+            # Our first yes only repeats a predecessor's, and holding it back would withdraw that.
+            self._gate.open_until(steady_time() + self._schedule.timeouts.timeout)
+        elif InfoFlags.QDEVICE_REGISTERED not in earlier_flags:
+            # It takes the token to complete a new registration.
+            self._gate.open_until(steady_time() + MAX_VOTE_AGE)
+
     async def _connect(self, **callbacks: Any) -> Votequorum:
         return await Votequorum.initialize(address=self._address, server_uids=self._server_uids, **callbacks)
 
     def _on_nodelist(self, event: NodelistNotification) -> None:
-        if event.ring_id != self._schedule.ring_id:
-            self._last_vote.on_new_ring()
-        self._schedule.on_ring(event.ring_id, event.members, steady_time())
+        previous_ring = self._schedule.ring_id
+        if event.ring_id == previous_ring:
+            return
+        now = steady_time()
+        self._last_vote.on_new_ring()
+        self._schedule.on_ring(event.ring_id, event.members, now)
+        if previous_ring is not None:
+            # The ring has just passed its token, and it waits for our vote if the device is alive.
+            self._gate.open_until(max(now + MAX_VOTE_AGE, self._schedule.expires_at))
 
     def _on_quorum(self, event: QuorumNotification) -> None:
         self._last_vote.on_quorum(event.quorate, steady_time())
@@ -392,9 +425,6 @@ class QuorumDevice:
 
     async def _check_no_corosync_qdevice(self) -> None:
         """Raise `Exist` if corosync-qdevice is serving this node. votequorum would let us share its name."""
-        info = await self._votequorum.getinfo()
-        if InfoFlags.QDEVICE_REGISTERED not in info.flags:
-            return
         pid = await find_corosync_qdevice(self._address, self._server_uids)
         if pid is not None:
             raise Exist(
@@ -460,12 +490,53 @@ class QuorumDevice:
         return view.deadline - clock_offset()
 
     async def _poll(self, vote: bool, voting_round: Round) -> None:
-        poll = partial(self._poll_once, vote, voting_round, decided_at=steady_time())
+        decided_at = steady_time()
         async with self._name_lock:
+            if vote and self._needs_token(voting_round):
+                sent_vote = await self._send_yes_if_token_arrives(voting_round, decided_at)
+            else:
+                await self._send_vote(vote, voting_round, decided_at)
+                sent_vote = vote
+
+            is_held_back = vote and not sent_vote
+            if is_held_back and not self._is_holding_back and self._logs_held_votes:
+                _log.info("quorum device %s does not vote: %s", printable(self._name), HELD_BACK)
+            self._is_holding_back = is_held_back
+            # If another task has seen a new ring by now, the gate stays open for that ring's first vote.
+            if not is_held_back and self._schedule.is_current(voting_round):
+                self._gate.close()
+            await self._gate.disconnect_if_idle()
+
+    def _needs_token(self, voting_round: Round) -> bool:
+        """Return whether a yes could end up in totem's queue. A late or outdated one isn't sent at all."""
+        now = steady_time()
+        if now > voting_round.deadline or not self._schedule.is_current(voting_round):
+            return False
+        return not self._last_vote.is_yes(now) and not self._gate.is_open()
+
+    async def _send_yes_if_token_arrives(self, voting_round: Round, decided_at: float) -> bool:
+        """Poll with yes if the token arrives in time, and otherwise with no. Return the vote."""
+        deadline = min(voting_round.deadline, steady_time() + MAX_VOTE_AGE)
+        if not self._gate.is_pending:
+            # The other half is for sending the vote.
+            await self._gate.start_probe(timeout=(deadline - steady_time()) / 2)
+        if self._gate.is_open():
             try:
-                await retry(poll, deadline=_loop_deadline(voting_round))
-            except (Access, InvalidParam, NotExist) as error:
-                raise await self._handle_rejection(error) from None
+                await self._send_vote(True, Round(voting_round.ring_id, deadline), decided_at)
+            except Timeout:
+                # In a slow event loop, the probe takes too long for this decision.
+                self._schedule.make_due()
+            else:
+                return True
+        await self._send_vote(False, voting_round, decided_at)
+        return False
+
+    async def _send_vote(self, vote: bool, voting_round: Round, decided_at: float) -> None:
+        poll = partial(self._poll_once, vote, voting_round, decided_at=decided_at)
+        try:
+            await retry(poll, deadline=_loop_deadline(voting_round))
+        except (Access, InvalidParam, NotExist) as error:
+            raise await self._handle_rejection(error) from None
 
     async def _poll_once(self, vote: bool, voting_round: Round, *, decided_at: float) -> None:
         await self._votequorum.dispatch(DispatchFlags.ALL)
@@ -523,15 +594,30 @@ class QuorumDevice:
             "another program has renamed or replaced the device"
         )
 
-    # --- Correcting an old vote ---
+    # --- Waiting between votes ---
 
-    async def _handle_events_while(self, condition: Callable[[], bool]) -> None:
+    async def _handle_events_while(
+        self, condition: Callable[[], bool], wait: Callable[[], Awaitable[None]]
+    ) -> None:
         await self._votequorum.dispatch(DispatchFlags.ALL)
         while True:
             await retry(self._correct_old_vote)
             if not condition():
                 return
-            await self._votequorum.dispatch(DispatchFlags.ONE)
+            await wait()
+
+    async def _wait_for_event(self) -> None:
+        await self._votequorum.dispatch(DispatchFlags.ONE)
+
+    async def _wait_for_event_or_token(self) -> None:
+        if not self._gate.is_pending:
+            await self._wait_for_event()
+            return
+        await self._gate.wait_for_news()
+        if self._gate.is_open():
+            self._schedule.make_due()
+
+    # --- Correcting an old vote ---
 
     async def _correct_old_vote(self) -> None:
         """Make corosync count the last vote, if a change of quorum suggests that it counts another one.

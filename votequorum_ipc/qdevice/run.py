@@ -5,6 +5,7 @@ never be based on stale information. This table shows what can go wrong, and wha
 
     the callback returns False or raises    poll with False, which withdraws the vote immediately
     the callback times out                  do not poll, and let the previous vote expire
+    a new yes finds the token lost          poll with False, and call the callback again when it arrives
     the membership changes                  cancel the callback, and call it again for the new ring
     the daemon exits                        reconnect and register again, with backoff
     a reload makes corosync reject us       reconnect and register again, with backoff
@@ -29,7 +30,7 @@ from ..errors import Access, CsError, Library, MessageError, QueueFull, Timeout,
 from ..ipc import Address
 from ..ipc.handshake import nothing_listens
 from ..node.services import REFUSALS, ReconnectBackoff
-from .device import QuorumDevice, View
+from .device import HELD_BACK, QuorumDevice, View
 from .lease import Lease
 from .record import Ballot, recording
 
@@ -115,6 +116,7 @@ async def run_qdevice(
         server_uids=server_uids,
     )
     device._refuses_minorities = isinstance(vote, Lease)
+    device._logs_held_votes = False
     with recording(name, address) as record:
         listeners = [listener for listener in (record, report) if listener is not None]
         await _VotingLoop(device, vote, interval, listeners).run(task_status, wait_for_corosync)
@@ -230,6 +232,8 @@ class _VotingLoop:
         except TryAgain as error:
             return replace(ballot, vote=None, reason=str(error))
         self._has_polled = True
+        if self._device._is_holding_back:
+            return replace(ballot, vote=False, reason=HELD_BACK)
         return ballot
 
     def _report(self, ballot: Ballot) -> None:

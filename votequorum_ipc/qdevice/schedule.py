@@ -92,6 +92,11 @@ class Schedule:
         """
         self._expires_at = sent + self.timeouts.timeout
 
+    @property
+    def expires_at(self) -> float:
+        """When corosync stops waiting for the next poll."""
+        return self._expires_at
+
     def is_alive(self, now: float) -> bool:
         """Return whether corosync still considers the device alive."""
         return now < self._expires_at

@@ -65,8 +65,14 @@ class CpgService(ModelService):
 
     def _join(self, client: ServerConnection, request: Any) -> None:
         is_probe = request.group_name.startswith(_PROBE_GROUP_PREFIX)
-        if is_probe and self.engine.model.latency is not None and self.local.statistics.has_token:
-            # A watcher's probe must not wait for the latency, because virtual time may stand still.
+        has_token = self.local.statistics.has_token
+        # A probe must not wait for the latency or for its timeout, because virtual time may stand still.
+        if is_probe and not has_token:
+            self.submit(client, wire.JOIN, _convert_join(request))
+            # Any event ends the wait, but only the join's own event counts as a token.
+            ring = CpgTotemConfchg(self.node.ring_id, self.node.members)
+            client.notify(self.events[CpgTotemConfchg](ring))
+        elif is_probe and self.engine.model.latency is not None:
             member = CpgAddress(self.nodeid, request.pid)
             event = CpgConfchg(request.group_name, (member,), left={}, joined={member: CpgReason.JOIN})
             client.respond(status(wire.JOIN_RESPONSE, CsErrorCode.OK))

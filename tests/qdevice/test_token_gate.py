@@ -1,0 +1,316 @@
+"""Tests that a device changes its vote to yes only while the token circulates.
+
+The clock stands still, so a test hangs if a call waits for a timeout.
+"""
+
+from __future__ import annotations
+
+import logging
+from functools import partial
+
+import pytest
+import trio
+import trio.testing
+
+from votequorum_ipc import Access, MessageError
+from votequorum_ipc.daemon.services.cpg import CpgService
+from votequorum_ipc.node import token_probe
+from votequorum_ipc.qdevice import QuorumDevice, run_qdevice
+from votequorum_ipc.testing import DeviceConfig, simulated_cluster
+
+from .support import ALIVE, CAST
+
+FAILOVER = 8
+"""Seconds. Enough for a new ring to form, but less than the device's timeout."""
+
+
+@pytest.fixture
+async def cluster(mock_clock):
+    async with simulated_cluster(2, device=DeviceConfig(), detection_delay=True) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+async def device(cluster):
+    """Node 1's device, which votes no."""
+    async with QuorumDevice("device", address=cluster.address(1)) as device:
+        await device.cast(False, await device.next_view())
+        yield device
+
+
+@pytest.fixture
+def probes(monkeypatch):
+    """The connections that have been made to cpg."""
+    connections = []
+    connect = token_probe.connect
+
+    async def recorded(*args, **kwargs):
+        connections.append(await connect(*args, **kwargs))
+        return connections[-1]
+
+    monkeypatch.setattr(token_probe, "connect", recorded)
+    return connections
+
+
+@pytest.fixture
+def deliver_joins(monkeypatch):
+    """Withhold all cpg events, as a slow ring does, until the returned function is called."""
+    withheld = []
+    connected = CpgService.connected
+
+    def withhold_events(service, client):
+        notify = client.notify
+        client.notify = lambda event: withheld.append(partial(notify, event))
+        connected(service, client)
+
+    def deliver():
+        while withheld:
+            withheld.pop(0)()
+
+    monkeypatch.setattr(CpgService, "connected", withhold_events)
+    return deliver
+
+
+async def flags(cluster):
+    async with await cluster.connect(1) as vq:
+        return (await vq.getinfo()).flags & (ALIVE | CAST)
+
+
+async def leave_vote(cluster, vote):
+    """Leave a vote behind, as a killed device does."""
+    async with QuorumDevice("device", address=cluster.address(1), leave_registered=True) as device:
+        await device.cast(vote)
+
+
+# --- a healthy ring ---
+
+
+async def test_change_to_yes_is_cast(cluster, device, probes):
+    await device.cast(True)
+    assert await flags(cluster) == ALIVE | CAST
+    (probe,) = probes
+    assert probe.has_failed  # It has been closed.
+
+
+async def test_other_votes_need_no_probe(cluster, probes):
+    async with QuorumDevice("device", address=cluster.address(1)) as device:
+        for vote in [True, True, False, False]:
+            await device.cast(vote)
+            assert (CAST in await flags(cluster)) is vote
+    assert not probes
+
+
+# --- a lost token ---
+
+
+@pytest.mark.parametrize("is_killed", [True, False])
+async def test_stopped_device_leaves_no_yes(cluster, is_killed):
+    async with QuorumDevice("device", address=cluster.address(1), leave_registered=is_killed) as device:
+        await device.cast(False)
+        cluster.partition({1}, {2})
+        await device.cast(True)
+        await device.cast(True)
+        cluster.advance(FAILOVER)
+    cluster.advance(100)
+    assert not cluster.has_quorum(1)
+
+
+async def test_earlier_probe_does_not_count(cluster, device):
+    await device.cast(True)
+    await device.cast(False)
+    cluster.partition({1}, {2})
+    await device.cast(True)
+    assert await flags(cluster) == ALIVE
+
+
+async def test_expired_yes_is_held_back(mock_clock, cluster, device):
+    await device.cast(True)
+    mock_clock.jump(11)
+    view = await device.next_view()
+    cluster.partition({1}, {2})
+    await device.cast(True, view)
+    assert await flags(cluster) == ALIVE
+
+
+async def test_slow_first_yes_is_held_back(mock_clock, cluster):
+    async with QuorumDevice("device", address=cluster.address(1)) as device:
+        mock_clock.jump(2)
+        cluster.partition({1}, {2})
+        await device.cast(True)
+        assert await flags(cluster) == ALIVE
+
+
+async def test_repeated_yes_is_cast(cluster, device):
+    await device.cast(True)
+    cluster.partition({1}, {2})
+    await device.cast(True)
+    assert await flags(cluster) == ALIVE | CAST
+
+
+@pytest.mark.parametrize("earlier_vote", [True, False])
+async def test_successor_only_repeats_yes(cluster, earlier_vote):
+    await leave_vote(cluster, earlier_vote)
+    cluster.partition({1}, {2})
+    await leave_vote(cluster, True)
+    assert (CAST in await flags(cluster)) is earlier_vote
+
+
+async def test_cast_logs_held_vote_once(cluster, device, caplog):
+    caplog.set_level(logging.INFO, "votequorum_ipc.qdevice")
+    cluster.partition({1}, {2})
+    await device.cast(True)
+    await device.cast(True)
+    assert caplog.text.count("held back") == 1
+
+
+async def test_ballot_reports_held_vote(mock_clock, cluster, caplog):
+    caplog.set_level(logging.INFO, "votequorum_ipc.qdevice")
+    ballots = []
+    run = partial(run_qdevice, address=cluster.address(1), report=ballots.append)
+    async with trio.open_nursery() as nursery:
+        await nursery.start(run, "device", lambda view: bool(ballots))
+        await trio.testing.wait_all_tasks_blocked()
+        cluster.partition({1}, {2})
+        mock_clock.jump(2)
+        await trio.testing.wait_all_tasks_blocked()
+        cluster.advance(FAILOVER)
+        await trio.testing.wait_all_tasks_blocked()
+        nursery.cancel_scope.cancel()
+    assert [ballot.vote for ballot in ballots] == [False, False, True]
+    assert "held back" in ballots[1].reason
+    assert caplog.text.count("held back") == 1
+
+
+@pytest.mark.parametrize("steps", range(30))
+@pytest.mark.parametrize("has_token", [True, False])
+async def test_probe_survives_cancellation(cluster, device, has_token, steps):
+    if not has_token:
+        cluster.partition({1}, {2})
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(device.cast, True)
+        for _ in range(steps):
+            await trio.lowlevel.checkpoint()
+        nursery.cancel_scope.cancel()
+    await device.cast(True)
+    assert (CAST in await flags(cluster)) is has_token
+
+
+# --- a new ring ---
+
+
+@pytest.mark.parametrize("decision_time", [0, 20])
+async def test_first_vote_on_ring_needs_no_probe(mock_clock, cluster, device, probes, decision_time):
+    cluster.partition({1}, {2})
+    cluster.advance(FAILOVER)
+    view = await device.next_view()
+    mock_clock.jump(decision_time)
+    await device.cast(True, view)
+    assert cluster.has_quorum(1)
+    assert not probes
+
+
+async def test_successor_votes_for_waiting_ring(cluster):
+    await leave_vote(cluster, False)
+    cluster.partition({1}, {2})
+    cluster.advance(FAILOVER)
+    await leave_vote(cluster, True)
+    assert cluster.has_quorum(1)
+
+
+@pytest.mark.parametrize("is_watching", [True, False])
+async def test_new_ring_ends_wait_for_probe(cluster, device, deliver_joins, probes, is_watching):
+    async def cast_for_old_ring():
+        with pytest.raises(MessageError):
+            await device.cast(True)
+
+    cluster.partition({1}, {2})
+    async with trio.open_nursery() as nursery:
+        if is_watching:
+            nursery.start_soon(device.changed)
+        nursery.start_soon(cast_for_old_ring)
+        await trio.testing.wait_all_tasks_blocked()
+        cluster.advance(FAILOVER)
+    await device.cast(True)
+    assert cluster.has_quorum(1)
+    (probe,) = probes
+    assert probe.has_failed
+
+
+# --- a slow ring ---
+
+
+async def test_cast_waits_for_token(mock_clock, cluster, device, deliver_joins):
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(device.cast, True)
+        await trio.testing.wait_all_tasks_blocked()
+        mock_clock.jump(0.4)
+        await trio.testing.wait_all_tasks_blocked()
+        deliver_joins()
+    assert await flags(cluster) == ALIVE | CAST
+
+
+async def test_slow_join_admits_later_yes(mock_clock, cluster, device, deliver_joins):
+    mock_clock.autojump_threshold = 0
+    for _ in range(3):
+        await device.cast(True)
+        await trio.sleep(8)
+        assert await flags(cluster) == ALIVE
+    deliver_joins()
+    await device.cast(True)
+    assert await flags(cluster) == ALIVE | CAST
+
+
+async def test_token_makes_round_due(mock_clock, device, deliver_joins):
+    mock_clock.autojump_threshold = 0
+    await device.cast(True)
+    delivered_at = trio.current_time()
+    deliver_joins()
+    await device.next_view(interval=3)
+    assert trio.current_time() == delivered_at
+
+
+@pytest.mark.parametrize("interruption", ["no", "timeout"])
+async def test_outdated_join_does_not_count(mock_clock, cluster, device, deliver_joins, interruption):
+    mock_clock.autojump_threshold = 0
+    await device.cast(True)
+    deliver_joins()
+    if interruption == "no":
+        await device.cast(False)
+    else:
+        await trio.sleep(11)
+    await device.cast(True, await device.next_view())
+    assert await flags(cluster) == ALIVE
+
+
+async def test_blocked_loop_postpones_yes(mock_clock, cluster, device, deliver_joins):
+    """The yes is too old after the probe, but that is no reason for `cast` to raise `Timeout`."""
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(device.cast, True)
+        await trio.testing.wait_all_tasks_blocked()
+        deliver_joins()
+        mock_clock.jump(1.1)
+    assert await flags(cluster) == ALIVE
+    await device.cast(True, await device.next_view())
+    assert await flags(cluster) == ALIVE | CAST
+
+
+# --- no cpg ---
+
+
+async def test_yes_is_cast_if_cpg_refuses(monkeypatch, cluster, device):
+    async def refuse(*args, **kwargs):
+        raise Access("not allowed")
+
+    monkeypatch.setattr(token_probe, "connect", refuse)
+    cluster.partition({1}, {2})
+    await device.cast(True)
+    assert await flags(cluster) == ALIVE | CAST
+
+
+async def test_second_yes_is_cast_if_cpg_hangs(monkeypatch, mock_clock, cluster, device):
+    mock_clock.autojump_threshold = 0
+    monkeypatch.setattr(CpgService, "submit", lambda *args: None)
+    await device.cast(True)
+    assert await flags(cluster) == ALIVE
+    await device.cast(True)
+    assert await flags(cluster) == ALIVE | CAST
