@@ -20,7 +20,7 @@ import trio
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from votequorum_ipc import Library, QuorumState, QuorumView, run_while_quorate, watch_quorum
+from votequorum_ipc import Access, Library, QuorumState, QuorumView, run_while_quorate, watch_quorum
 from votequorum_ipc.cluster import ClusterConfig
 from votequorum_ipc.fuzzing import check_application
 from votequorum_ipc.node.token_probe import TokenProbe
@@ -150,8 +150,8 @@ def random_faults(seed, schedule):
 async def supervise_device(node, address, state):
     """To corosync, a device that is cancelled with `leave_registered` looks like a killed one."""
     for delay in itertools.cycle(RESTART_DELAYS):
-        # `run_qdevice` raises if corosync exits during its first registration.
-        with trio.CancelScope() as process, contextlib.suppress(Library):
+        # `run_qdevice` raises if corosync exits or denies access during its first registration.
+        with trio.CancelScope() as process, contextlib.suppress(Access, Library):
             lease = Lease(UnreliableStore(state, node, kill=process.cancel))
             await run_qdevice("lease", lease, address=address, leave_registered=True, wait_for_corosync=True)
         state.record_fault(until=trio.current_time() + delay)
