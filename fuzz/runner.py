@@ -12,6 +12,7 @@ cases, so its run continues.
 from __future__ import annotations
 
 import random
+import sys
 import time
 import warnings
 from collections.abc import Callable
@@ -21,9 +22,10 @@ from typing import Any, Final
 
 from hypothesis import HealthCheck, Phase, given, seed, settings
 from hypothesis.database import DirectoryBasedExampleDatabase, ExampleDatabase
+from hypothesis.errors import UnsatisfiedAssumption
 from hypothesis.stateful import RuleBasedStateMachine, run_state_machine_as_test
 
-from .clock import CASE_TIMEOUT, Deadline
+from .clock import CASE_TIMEOUT, Deadline, OutOfTime
 from .edges import Guide
 from .failures import (
     Repetition,
@@ -157,7 +159,7 @@ class _Run:
         try:
             self._round(session, seed_, guide)
         except Exception:
-            if self.failing is None:
+            if self.failing is None or self.deadline.interrupted:
                 raise
             return True
         return False
@@ -194,16 +196,36 @@ class _Run:
         assert self.target.machine is not None
         cases: list[Any] = []
 
+        def on_error(error: BaseException | None) -> None:
+            # hypothesis only raises a failure after shrinking it, and the time may run out before then.
+            if cases and isinstance(error, Exception) and not isinstance(error, UnsatisfiedAssumption):
+                self._note_failure(cases[0], error)
+
         def on_complete(case: Any) -> None:
             cases[:] = [case]
+            if not self.deadline.interrupted:
+                on_error(sys.exception())  # `teardown` runs while a step's error is propagating.
             self._count()
             self.progress(self.report)
 
+        machine: Any = self.target.machine(session, on_complete)
+        deadline = self.deadline
+
+        class Machine(machine):  # type: ignore[misc]
+            def teardown(self) -> None:
+                try:
+                    super().teardown()
+                except Exception as error:
+                    on_error(error)
+                    raise
+                if deadline.interrupted:
+                    raise OutOfTime  # Otherwise, hypothesis would shrink an error that the alarm caused.
+
         try:
-            run_machine(self.target.machine(session, on_complete), options, seed_)
+            run_machine(Machine, options, seed_)
         except Exception as error:
             # The last case that hypothesis runs is the shrunk one.
-            self.failing = cases[0], error
+            on_error(error)
             raise
 
     def _check(self, session: Session, case: Any) -> None:
@@ -221,12 +243,21 @@ class _Run:
             with recording_case(self.case_file, case), self.deadline.case(CASE_TIMEOUT):
                 session.check(case)
         except Exception as error:
+            self._note_failure(case, error)
             if not self._failed and not isinstance(error, Gone):
                 self._shrink_until = min(time.monotonic() + SHRINK_TIMEOUT, self.deadline.until)
             self._failed[key] = error
-            self.failing = case, error
             raise
         self.progress(self.report)
+
+    def _note_failure(self, case: Any, error: Exception) -> None:
+        """Remember a failure, or raise `OutOfTime` if the time limit has interrupted the case.
+
+        Both hypothesis and the interrupted code can convert `OutOfTime` to another exception.
+        """
+        if self.deadline.interrupted:
+            raise OutOfTime from error
+        self.failing = case, error
 
     def _count(self) -> None:
         self.report.cases += 1

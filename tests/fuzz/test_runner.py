@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import contextlib
 import json
 import math
@@ -11,12 +12,14 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import click
 import pytest
 from click.testing import CliRunner
+from hypothesis import assume
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, rule
 
@@ -436,6 +439,89 @@ def test_failing_state_machine_case_is_saved(tmp_path: Path) -> None:
     report = fuzz(whole, minutes=1, directory=tmp_path)
     [name] = report.failures
     assert failures.path_of("steps", name, tmp_path).read_text().endswith("CASE = (1000,)\n")
+
+
+def interrupt() -> None:
+    """Fire the alarm for the run's time limit."""
+    signal.raise_signal(signal.SIGALRM)
+
+
+def interrupt_and_fail_cleanup() -> None:
+    try:
+        interrupt()
+    finally:
+        raise RuntimeError("the connection is half closed")
+
+
+def hooked_machine(hook: Callable[[str, list[int]], None]) -> Target:
+    """Return a target whose state machine calls `hook` with each phase of a case and the steps so far."""
+
+    def factory(session: Passing, on_complete: Callable[[Any], None]) -> type[RuleBasedStateMachine]:
+        class Machine(RuleBasedStateMachine):
+            def __init__(self) -> None:
+                super().__init__()
+                self.steps: list[int] = []
+                hook("start", self.steps)
+
+            @rule(number=st.integers(0, 10_000))
+            def add(self, number: int) -> None:
+                self.steps.append(number)
+                hook("step", self.steps)
+
+            def teardown(self) -> None:
+                on_complete(tuple(self.steps))
+                hook("teardown", self.steps)
+
+        return Machine
+
+    return replace(target(Passing), machine=factory)
+
+
+@pytest.mark.parametrize("alarm", [interrupt, interrupt_and_fail_cleanup])
+@pytest.mark.parametrize("interrupted", ["start", "step", "teardown"])
+def test_time_limit_is_no_state_machine_failure(interrupted, alarm, tmp_path: Path) -> None:
+    """The second case is rejected, which is no failure either."""
+    phases = []
+
+    def hook(phase: str, steps: list[int]) -> None:
+        phases.append(phase)
+        if phase == "step":
+            assume(phases.count("start") != 2)
+        if phase == interrupted and phases.count("start") == 4:
+            alarm()
+
+    report = fuzz(hooked_machine(hook), minutes=1, directory=tmp_path, first_seed=1)
+    assert report.failures == []
+    assert phases.count("start") == 4
+
+
+@pytest.mark.parametrize("failing", ["step", "teardown"])
+@pytest.mark.parametrize("interrupted", ["start", "step", "teardown"])
+def test_time_limit_keeps_state_machine_failure(interrupted, failing, tmp_path: Path) -> None:
+    failed: list[int] = []
+
+    def hook(phase: str, steps: list[int]) -> None:
+        if failed:
+            if phase == interrupted:
+                interrupt()
+        elif phase == failing and sum(steps) >= 1000:
+            failed.extend(steps)
+            raise ValueError("too much")
+
+    [name] = fuzz(hooked_machine(hook), minutes=1, directory=tmp_path, first_seed=1).failures
+    text = failures.path_of("numbers", name, tmp_path).read_text()
+    assert "ValueError: too much" in text
+    assert "reached its time limit" in text
+    assert ast.literal_eval(text.rpartition("CASE = ")[2]) == tuple(failed)
+
+
+def test_error_caused_by_time_limit_is_no_failure(tmp_path: Path) -> None:
+    class Interrupted:
+        def check(self, case: int) -> None:
+            interrupt_and_fail_cleanup()
+
+    report = fuzz(target(Interrupted), minutes=1, directory=tmp_path)
+    assert (report.cases, report.failures) == (1, [])
 
 
 # --- the command ---
