@@ -3,9 +3,6 @@
 A state machine makes each call, valid or not, on both daemons and compares the results or errors. Once both
 daemons have settled, it also compares their `getinfo` results and the sequence of events on each connection.
 The daemons have different ring ids, so we replace each daemon's current ring id with a placeholder.
-
-We skip large vote counts, because our model deliberately differs from corosync 3.1.7 when the quorum doesn't
-fit in 8 bits.
 """
 
 from __future__ import annotations
@@ -37,10 +34,10 @@ SETTLE_TIMEOUT: Final = 3.0
 We have to wait because corosync responds to a request before it applies the change.
 """
 
-MAX_VOTES: Final = 100
-"""We skip calls that set more votes than this, so that the quorum always fits in 8 bits.
+MAX_VOTES: Final = 2**30
+"""We skip calls that set more votes than this, so that the sum of the votes fits in 32 bits.
 
-When the quorum doesn't fit in 8 bits, corosync and our model give different results.
+The model reproduces corosync's truncation of the quorum to 8 bits, but not the overflow of its sums.
 """
 
 CURRENT_RING: Final = RingId(0, 0)

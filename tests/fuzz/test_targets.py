@@ -14,7 +14,9 @@ from fuzz.runner import Report, fuzz, run_examples
 from fuzz.simulator import simulator_process
 from fuzz.target import Session, Target, find_targets
 from fuzz.targets.corosync import CorosyncFailed
+from fuzz.targets.differential import MAX_VOTES
 from fuzz.targets.hostile_client import target_at
+from votequorum_ipc.strategies.calls import Call
 
 TARGETS = find_targets()
 FIXED_SEED = 20261122
@@ -56,6 +58,19 @@ def test_every_target_passes_a_short_fuzz_run(
 ) -> None:
     print(f"seed {seed}")  # pytest shows this output if the test fails.
     run(target, session, seed, target.examples // share)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("target", ["differential"], indirect=True)
+@pytest.mark.parametrize(("votes", "quorum"), [(600, 45), (MAX_VOTES, 1)])
+def test_differential_covers_truncated_quorum(session, votes: int, quorum: int) -> None:
+    session.begin()
+    try:
+        session.step(Call(0, "votequorum", "setvotes", {"nodeid": 1, "votes": votes}))
+        assert session.simulated.observer.getinfo().quorum == quorum
+        assert session.real.observer.getinfo().node_votes == votes
+    finally:
+        session.finish()
 
 
 @pytest.mark.extended
