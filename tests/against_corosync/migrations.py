@@ -283,6 +283,8 @@ class Reader:
         quorum = {
             key: value for key, value in file.quorum.items() if not re.search(rf"without {key}\b", text)
         }
+        if "with two_node set to 0" in text:
+            quorum["two_node"] = 0
         return replace(file, quorum=quorum)
 
     def follow(self, text):

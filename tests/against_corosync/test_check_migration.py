@@ -210,6 +210,7 @@ OPTIONS = {
 RESIZES = {
     **{name: (sized(2, **options), sized(4, **options)) for name, options in OPTIONS.items()},
     "two_node": (sized(2, two_node=1), sized(4)),
+    "two_node set to 0": (sized(2, two_node=1), sized(2, "ffsplit", two_node=0)),
     "two_node or ffsplit": (sized(2, two_node=1), sized(4, "ffsplit")),
     "ffsplit or third node": (sized(2, "ffsplit"), sized(3)),
     "ffsplit or lms": (sized(2, "ffsplit"), sized(3, "lms")),

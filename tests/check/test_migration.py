@@ -113,7 +113,7 @@ PLANS = {
     "down to two_node": (
         conf(3),
         conf(2, "two_node: 1"),
-        ["stop corosync on node 3", "install the new file (but without two_node)", RELOAD],
+        ["stop corosync on node 3", "install the new file (but with two_node set to 0)", RELOAD],
     ),
     "through an invalid configuration": (
         conf(2, "last_man_standing: 1", "auto_tie_breaker: 1"),
@@ -444,6 +444,28 @@ def test_plan_warns_about_cluster_stacks(old, new, risks):
     assert len(warnings) == bool(risks)
     assert re.findall(f"{ADDS_DEVICE}|{STOPS_COROSYNC}", "".join(warnings)) == risks
     assert (ROOT / page).exists()
+
+
+@pytest.mark.parametrize(
+    ("before", "new", "warns"),
+    [
+        pytest.param(1, conf(3), True, id="add node"),
+        pytest.param(1, conf(2, *CUSTOM), True, id="add device"),
+        pytest.param(1, conf(2, "two_node: 0", *CUSTOM), False, id="set to 0"),
+        pytest.param(1, conf(2, "two_node: 1"), False, id="kept"),
+        pytest.param(0, conf(3), False, id="already 0"),
+        pytest.param(1, udpu(conf(3)), False, id="full stop"),
+    ],
+)
+def test_plan_warns_about_deleted_two_node(before, new, warns):
+    warnings = plan(conf(2, f"two_node: {before}"), new).warnings
+    assert any("set two_node: 0" in warning for warning in warnings) == warns
+
+
+def test_device_remedy_sets_two_node_to_0(tmp_path):
+    rejected = run(write(tmp_path, conf(2, "two_node: 1", *CUSTOM), "rejected"))
+    assert "set two_node: 0" in rejected.output
+    assert run_from(tmp_path, conf(2, "two_node: 1"), conf(2, "two_node: 0", *DEVICE)).exit_code == 0
 
 
 def test_unchanged_requirement_causes_no_warning(tmp_path):

@@ -238,6 +238,11 @@ class _Planner:
             )
 
     def _warnings(self) -> Iterator[str]:
+        if self._old.two_node and "quorum.two_node" not in self._new.file_keys:
+            yield (
+                "set two_node: 0 in the new file instead of deleting the line; if sbd is running, it doesn't "
+                "notice the deletion, and can later reboot a quorate node"
+            )
         if self._votes_can_dip:
             yield (
                 "the cluster can lose quorum for a moment during the reload, because the nodes announce "
@@ -349,7 +354,7 @@ class _Planner:
     def _set_nodes(self, nodes: Iterable[NodeConfig]) -> None:
         """Switch to an intermediate configuration that has these nodes.
 
-        We leave out expected_votes and two_node, because they are only correct for the final node list.
+        We omit expected_votes and disable two_node, because they are only correct for the final node list.
         """
         updated = []
         for node in nodes:
@@ -402,7 +407,9 @@ class _Planner:
                 differences.append(f"with the old {entries} {', '.join(map(str, reused))}")
         if self._has_old_links:
             differences.append("with the old links")
-        for option in ("expected_votes", "two_node", "device"):
+        if self._current.two_node != self._new.two_node:
+            differences.append("with two_node set to 0")
+        for option in ("expected_votes", "device"):
             if getattr(self._current, option) != getattr(self._new, option):
                 differences.append(f"without {option}")
         return differences

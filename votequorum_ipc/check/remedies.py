@@ -115,7 +115,10 @@ def _common_changes(config: ClusterConfig) -> Iterator[tuple[str, ClusterConfig]
     # ffsplit only helps with an even number of nodes.
     if len(config.nodes) % 2 == 0:
         with_device = ClusterConfig(config.nodes, device=DeviceConfig(votes=1))
-        yield "use an ffsplit quorum device with one vote, and remove all other quorum options", with_device
+        remedy = "use an ffsplit quorum device with one vote"
+        if config.two_node:
+            remedy += ", set two_node: 0"  # A running sbd doesn't notice a deleted key.
+        yield f"{remedy}, and remove all other quorum options", with_device
 
 
 def _disable(config: ClusterConfig, option: str) -> ClusterConfig:

@@ -255,7 +255,7 @@ def _reject_two_node_with_device(rules: Rules) -> None:
         raise ConfigurationError(
             "two_node and quorum device cannot be configured at the same time",
             key="quorum.two_node",
-            remedy="remove two_node, which isn't needed with a quorum device",
+            remedy="set two_node: 0, because the quorum device replaces that option",
         )
 
 

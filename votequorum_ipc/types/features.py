@@ -38,7 +38,7 @@ FEATURES: Final = (
         "2Node",
         "while at most two nodes are present, one vote is enough for quorum. If they lose contact, both stay "
         "quorate and fencing must pick the survivor; this check does not model fencing.",
-        instead="remove that option, and add a quorum device or a third node",
+        instead="set two_node: 0, and add a quorum device or a third node",
     ),
     Feature(
         "wait_for_all",
