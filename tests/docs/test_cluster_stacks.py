@@ -4,20 +4,28 @@ from __future__ import annotations
 
 import re
 import shutil
+import signal
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
+from harness.config import Config, Device
 from harness.host import ROOT
+from harness.waiting import DEADLINE, eventually
 from tests.check.configurations import conf
+from tests.qdevice.support import CAST, REGISTERED
+from votequorum_ipc.blocking import Votequorum
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 from votequorum_ipc.qdevice import QuorumDevice
 from votequorum_ipc.testing import simulated_cluster
 
 TEXT = (ROOT / "docs" / "cluster-stacks.md").read_text()
 STAND_IN, OWN_DEVICE = re.findall(r"^\[Unit\]\n.*?^WantedBy=.*?\n", TEXT, re.MULTILINE | re.DOTALL)
-SBD_SECTION, PROXMOX_SECTION = re.findall(r"^device \{\n.*?^\}", TEXT, re.MULTILINE | re.DOTALL)
+SBD_SECTION, PROXMOX_SECTION = re.findall(
+    r"^(?:two_node: 0\n)?device \{\n.*?^\}", TEXT, re.MULTILINE | re.DOTALL
+)
 
 
 @pytest.mark.extended
@@ -35,6 +43,28 @@ def test_example_unit_is_ordered_like_ours() -> None:
     ours = (ROOT / "contrib" / "votequorum-qdevice@.service").read_text()
     [order] = re.findall(r"^Before=.*\n", ours, re.MULTILINE)
     assert order in OWN_DEVICE
+
+
+@pytest.mark.slow
+def test_example_unit_withdraws_vote_on_stop(start_daemon, tmp_path: Path) -> None:
+    """systemd counts death by SIGINT as a clean exit, but not an exit status of 1 or 130."""
+    guide = (ROOT / "docs" / "quorum-devices.md").read_text()
+    program = re.findall(r"```python\n(.*?)```", guide, re.DOTALL)[0]
+    [kill_signal] = re.findall(r"^KillSignal=(.*)", OWN_DEVICE, re.MULTILINE)
+    directory = tmp_path / "lease"
+    directory.mkdir()
+    daemon = start_daemon(Config(device=Device(votes=1)))
+    # Unlike systemd, a shell starts background jobs with SIGINT ignored.
+    command = ["env", "--default-signal=INT", sys.executable, "-c", program, str(directory)]
+    with subprocess.Popen(daemon.host.command(command)) as process:
+        try:
+            with daemon.namespace(), Votequorum.initialize() as vq:
+                eventually(lambda: CAST in vq.getinfo().flags)
+                process.send_signal(signal.Signals[kill_signal])
+                assert process.wait(DEADLINE) == -signal.SIGINT
+                assert not vq.getinfo().flags & (CAST | REGISTERED)
+        finally:
+            process.kill()
 
 
 @pytest.mark.parametrize("section", [SBD_SECTION, PROXMOX_SECTION], ids=["sbd", "Proxmox"])
