@@ -1,7 +1,7 @@
 # Everyday targets:
 #
 # make demo          show calls, events, a quorum device and a frame on a simulated cluster
-# make test          install what is needed, then lint, type-check and test every feature; about four minutes
+# make test          install what is needed, then lint, type-check and test every feature; five to eight minutes
 #                    As root, this installs corosync's Debian packages; INSTALL_PACKAGES=0 turns that off.
 # make test-all      the same, plus sweeps, third-party integrations and `make pages`; about ten minutes
 #                    As root, this also installs Prometheus, Redis, tshark and systemd.

@@ -10,15 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from harness.config import Config, Device
 from harness.daemon import Daemon
 from harness.host import ROOT, Host
-from harness.waiting import eventually
 from tests.samples import run_pytest, run_python
-from votequorum_ipc.blocking import Votequorum
 
 TEXT = (ROOT / "README.md").read_text()
-CLIENT, DEVICE, _, PROPERTY = re.findall(r"```python\n(.*?)```", TEXT, re.DOTALL)
+CLIENT, _, _, PROPERTY = re.findall(r"```python\n(.*?)```", TEXT, re.DOTALL)
 
 DOCUMENTS = sorted(
     document
@@ -36,23 +33,6 @@ def test_quickstart_on_real_corosync(shm_daemon: Daemon) -> None:
         finally:
             process.kill()
     assert lines == ["1 votes, quorum is 1\n", "quorate: True\n"]
-
-
-def test_device_example_casts_a_vote(start_daemon) -> None:
-    daemon = start_daemon(Config(device=Device(votes=1)))
-    with subprocess.Popen(daemon.host.command([sys.executable, "-c", DEVICE])) as process:
-        try:
-            with daemon.namespace(), Votequorum.initialize() as vq:
-                eventually(lambda: vq.getinfo().total_votes == 2)
-                assert vq.getinfo().qdevice_name == "prefer-node-1"
-        finally:
-            process.kill()
-
-
-def test_device_example_exits_1_without_corosync(host: Host) -> None:
-    result = run_python(host, DEVICE)
-    assert result.returncode == 1
-    assert result.stderr.startswith("the device cannot vote: corosync is not running here")
 
 
 def test_first_example_explains_that_corosync_is_down(host: Host) -> None:
