@@ -181,7 +181,7 @@ def test_invalid_tie_breaker_node_warns() -> None:
             with_options("two_node: 1", "device {", "model: net", "}"),
             16,
             "two_node and quorum device",
-            "remove two",
+            "set two_node: 0",
         ),
         (CONF.replace("_votequorum", "_ykd"), 15, "not based on votes", "provider: corosync_votequorum"),
         (CONF + "system {\n qb_ipc_type: mq\n}\n", 18, "Invalid system.qb_ipc_type", "native, shm or socket"),

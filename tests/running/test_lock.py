@@ -328,7 +328,7 @@ def test_lock_accepts_config_that_cannot_split_brain() -> None:
         (None, "add 'provider: corosync_votequorum'"),
         (
             _info(InfoFlags.TWONODE),
-            "two_node allows two partitions to be quorate simultaneously; once all nodes are up, remove that",
+            "two_node allows two partitions to be quorate simultaneously; once all nodes are up, set two",
         ),
         (_info(InfoFlags.LAST_MAN_STANDING), "last_man_standing allows two partitions"),
         (_info(InfoFlags.AUTO_TIE_BREAKER), "once all nodes are up, use a quorum device"),
