@@ -264,15 +264,67 @@ async def start_timer(function):
     threading.Timer(0, function).start()
 
 
-@pytest.mark.parametrize("start", [start_trio_thread, start_pool_thread, start_timer])
-def test_endless_job_fails(start, stop, monkeypatch):
-    monkeypatch.setattr(virtual_loop, "_MAX_BACKGROUND_TIME", 0)
-    monkeypatch.setattr(virtual_loop, "_MAX_THREAD_TIME", 0.2)
+async def abandon_trio_thread(function):
+    def job():
+        trio.from_thread.run_sync(scope.cancel)
+        function()
 
+    with trio.CancelScope() as scope:
+        await start_trio_thread(job)
+
+
+@pytest.fixture
+def short_limits(monkeypatch):
+    monkeypatch.setattr(virtual_loop, "_MAX_BACKGROUND_TIME", 0)
+    monkeypatch.setattr(virtual_loop, "_MAX_THREAD_TIME", 0.5)
+
+
+@pytest.mark.usefixtures("short_limits")
+def test_endless_job_fails(stop):
     async def work(address, state):
-        await start(functools.partial(stop.wait, 300))
+        await start_trio_thread(functools.partial(stop.wait, 300))
 
     with pytest.raises(RuntimeError, match=r"threads that keep working.*replace them"):
+        check(work)
+
+
+@pytest.mark.usefixtures("short_limits")
+@pytest.mark.parametrize("start", [start_pool_thread, start_timer, abandon_trio_thread])
+def test_unawaited_jobs_warn_once(start, stop):
+    started_at = []
+
+    async def work(address, state):
+        for _ in range(3):
+            await start(functools.partial(stop.wait, 300))
+            started_at.append(trio.current_time())
+            await trio.sleep(1)
+
+    with pytest.warns(RuntimeWarning, match="timers or pool jobs") as warnings:
+        check(work)
+    assert len(warnings) == 1
+    assert started_at == [0, 1, 2]
+
+
+@pytest.mark.usefixtures("short_limits")
+def test_polling_for_stuck_job_warns(stop):
+    async def work(address, state):
+        pool = concurrent.futures.ThreadPoolExecutor(thread_name_prefix="stuck")
+        job = pool.submit(stop.wait, 300)
+        pool.shutdown(wait=False)
+        await poll(job.done)
+
+    with pytest.warns(RuntimeWarning, match=r"'stuck_0'.*can pass"):
+        check(work)
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("short_limits")
+def test_endless_job_fails_beside_heartbeat(stop):
+    async def work(address, state):
+        await start_timer(functools.partial(stop.wait, 300))
+        await start_trio_thread(functools.partial(stop.wait, 300))
+
+    with pytest.warns(RuntimeWarning), pytest.raises(RuntimeError, match="threads that keep working"):
         check(work)
 
 

@@ -9,6 +9,9 @@ woken thread is runnable, or it has run and is now waiting for the GIL, which co
 
 Some threads are never idle, such as a ticker or a server, so the monitor can ignore them. For a pool's worker
 it only ignores the current job, because the application may wait for the next one.
+
+A job is *detached* if we can't see a task that waits for it: a `Timer`, the job of a `ThreadPoolExecutor`, or
+an abandoned call of `trio.to_thread`. It may be a heartbeat, or work whose result the application polls for.
 """
 
 from __future__ import annotations
@@ -48,6 +51,8 @@ _POOLS: Final = ("concurrent.futures.thread", "trio._core._thread_cache")
 
 _SERVER_LOOP: Final = ("socketserver", "BaseServer.serve_forever")
 
+_EXECUTOR_LOOP: Final = ("concurrent.futures.thread", "_worker")
+
 _Stack = list[FrameType]
 """The frames of a thread, from the outermost to the innermost."""
 
@@ -69,6 +74,7 @@ class ThreadMonitor(trio.abc.Instrument):
     def __init__(self) -> None:
         self._ignored_threads = {threading.current_thread()}
         self._ignored_jobs: dict[threading.Thread, FrameType] = {}
+        self._ignores_detached = False
         self._activities: dict[threading.Thread, _Activity] = {}
         self._thread_count = 0
         # A worker may just be returning from its last job.
@@ -117,6 +123,16 @@ class ThreadMonitor(trio.abc.Instrument):
             if not isinstance(thread, threading.Timer) and not _is_worker(stack):
                 self._ignore(thread, stack)
 
+    def ignore_detached(self) -> list[threading.Thread]:
+        """Return the threads that are working on detached jobs. If there are any, stop watching such jobs.
+
+        This includes later jobs, because a heartbeat may start a new one for each beat.
+        """
+        threads = [thread for thread, stack in self.working().items() if _is_detached(thread, stack)]
+        if threads:
+            self._ignores_detached = True
+        return threads
+
     def _ignore(self, thread: threading.Thread, stack: _Stack) -> None:
         if not _is_worker(stack):
             self._ignored_threads.add(thread)
@@ -139,6 +155,8 @@ class ThreadMonitor(trio.abc.Instrument):
         stacks = {}
         for thread in threads:
             stack = _walk(frames.get(thread.ident or 0))
+            if self._ignores_detached and _is_detached(thread, stack):
+                continue
             if self._ignored_jobs.get(thread) not in stack:
                 stacks[thread] = stack
         return stacks
@@ -175,6 +193,16 @@ def _is_worker(stack: _Stack) -> bool:
         if _module(frame) != "threading":
             return _module(frame) in _POOLS
     return False
+
+
+def _is_detached(thread: threading.Thread, stack: _Stack) -> bool:
+    for frame in stack:
+        if _function(frame) == _EXECUTOR_LOOP:
+            return True
+        if _module(frame) == "trio._threads":
+            # trio clears this variable when the task abandons the thread.
+            return frame.f_locals.get("task_register") == [None]
+    return isinstance(thread, threading.Timer)
 
 
 def _job(stack: _Stack) -> FrameType | None:

@@ -6,6 +6,7 @@ import atexit
 import gc
 import math
 import time
+import warnings
 from collections.abc import Awaitable, Callable
 from typing import Final, NoReturn
 
@@ -141,7 +142,9 @@ class VirtualLoop(trio.abc.Instrument):
             if time.perf_counter() - quiet_since > _MAX_BACKGROUND_TIME:
                 self._threads.ignore_background()
             if time.perf_counter() - started > _MAX_THREAD_TIME:
-                self._give_up_on_threads()
+                if not self._skip_detached_jobs():
+                    self._give_up_on_threads()
+                started = time.perf_counter()
             if while_threads_work is not None:
                 while_threads_work()
             self._have_tasks_run = False
@@ -167,6 +170,21 @@ class VirtualLoop(trio.abc.Instrument):
                 cpu_deadline = min(cpu_deadline, time.thread_time() + _MAX_CPU_TIME)
                 if self._iterations >= _MAX_ITERATIONS or time.thread_time() > cpu_deadline:
                     raise RuntimeError(_BUSY_LOOP)
+
+    def _skip_detached_jobs(self) -> bool:
+        """Stop waiting for the jobs that the application may not need, and return whether there are any."""
+        threads = self._threads.ignore_detached()
+        if not threads:
+            return False
+        names = ", ".join(repr(thread.name) for thread in threads)
+        warnings.warn(
+            f"virtual time has waited {_MAX_THREAD_TIME} s for timers or pool jobs ({names}), and ignores "
+            "them for the rest of this run. A faulty application that depends on them can pass; replace them "
+            "with trio tasks or fakes",
+            RuntimeWarning,
+            stacklevel=1,
+        )
+        return True
 
     def _give_up_on_threads(self) -> NoReturn:
         names = ", ".join(repr(thread.name) for thread in self._threads.working())
