@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
+import signal
 import sys
 from functools import partial
 
@@ -79,6 +80,11 @@ def call_after(turns, function):
         asyncio.get_running_loop().call_soon(call_after, turns - 1, function)
     else:
         function()
+
+
+def call_from_outside(function, *args):
+    """Call `function` soon, as an unrelated task would."""
+    asyncio.get_running_loop().call_soon(function, *args, context=contextvars.Context())
 
 
 async def take_turns():
@@ -182,7 +188,259 @@ async def test_uncaught_own_cancel_propagates(call, then):
         await asyncio.create_task(call(function))
 
 
-# --- The function seems to run in the caller's task ---
+@in_asyncio
+async def test_caught_cancel_of_caller_is_dropped(call):
+    """This can't be told from a library's timeout."""
+
+    async def function():
+        caller.cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await wait_forever()
+
+    caller = asyncio.create_task(call(function))
+    await asyncio.wait([caller])
+    assert not caller.cancelled()
+
+
+@in_asyncio
+async def test_own_cancel_in_nested_calls(cluster):
+    async def work():
+        await time_out()
+        await call_as_vote(cluster, time_out)
+        await time_out()
+
+    task = asyncio.current_task()
+    methods = (task.cancel, task.uncancel)
+    await call_as_work(cluster, work)
+    assert task.cancelling() == 0
+    assert (task.cancel, task.uncancel) == methods
+
+
+# --- Quorum is lost while something else is cancelled ---
+
+
+async def lose_quorum(cluster):
+    """Wait until the loss of quorum cancels the function, and then restore quorum."""
+    cluster.partition({1}, {2})
+    try:
+        await wait_forever()
+    finally:
+        cluster.heal()
+
+
+async def is_restarted(cluster, function):
+    """Return whether the service outlives the first call of its function."""
+    calls = [function]
+
+    async def work():
+        if calls:
+            await calls.pop()()
+            return False
+        return True
+
+    try:
+        return await run_while_quorate(work, address=cluster.address(), watchdog=False)
+    except asyncio.CancelledError:
+        return False
+
+
+async def await_cancelled_helper():
+    helper = asyncio.create_task(wait_forever())
+    helper.cancel()
+    await helper
+
+
+@in_asyncio
+@pytest.mark.parametrize("clean_up", [time_out, await_cancelled_helper])
+async def test_restart_after_cancel_in_cleanup(cluster, clean_up):
+    async def work():
+        await time_out()
+        try:
+            await lose_quorum(cluster)
+        finally:
+            await clean_up()
+
+    assert await is_restarted(cluster, work)
+
+
+@in_asyncio
+async def test_restart_during_timeout(cluster):
+    async def work():
+        await time_out()
+        async with asyncio.timeout(0):
+            try:
+                await wait_forever()
+            finally:
+                await lose_quorum(cluster)
+
+    assert await is_restarted(cluster, work)
+
+
+@in_asyncio
+async def test_restart_while_handling_timeout(cluster):
+    async def request():
+        call_after(1, asyncio.current_task().cancel)
+        try:
+            await wait_forever()
+        except asyncio.CancelledError:
+            raise TimeoutError from None
+
+    async def work():
+        try:
+            await request()
+        except TimeoutError:
+            await lose_quorum(cluster)
+
+    assert await is_restarted(cluster, work)
+
+
+@in_asyncio
+@pytest.mark.parametrize("schedule", [call_from_outside, partial(call_after, 1)], ids=["outside", "inside"])
+@pytest.mark.parametrize("stop_first", [False, True], ids=["loss_first", "stop_first"])
+async def test_stop_wins_over_quorum_loss(cluster, schedule, stop_first):
+    async def stop():
+        schedule(asyncio.current_task().cancel)
+        await wait_forever()
+
+    steps = [partial(lose_quorum, cluster), stop]
+    if stop_first:
+        steps.reverse()
+
+    async def work():
+        try:
+            await steps[0]()
+        finally:
+            await time_out()
+            await steps[1]()
+
+    assert not await asyncio.create_task(is_restarted(cluster, work))
+
+
+# --- The function runs in the caller's task ---
+
+
+@pytest.fixture(params=["asyncio", "uvloop"])
+def run(request):
+    """Runs a coroutine as the only task of a new event loop."""
+    return pytest.importorskip(request.param).run
+
+
+@pytest.mark.parametrize("waits", [False, True], ids=["cancels", "gathers"])
+def test_cleanup_cancels_all_other_tasks(run, cluster, waits):
+    async def work():
+        helper = asyncio.create_task(wait_forever())
+        try:
+            await lose_quorum(cluster)
+        finally:
+            others = asyncio.all_tasks() - {asyncio.current_task()}
+            for task in others:
+                task.cancel()
+            if waits:
+                await asyncio.gather(*others, return_exceptions=True)
+                assert helper.cancelled()
+
+    assert run(is_restarted(cluster, work))
+
+
+def test_own_signal_handler_without_quorum(run, cluster, monkeypatch):
+    started = asyncio.Event()
+
+    async def work():
+        asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, asyncio.current_task().cancel)
+        started.set()
+        cluster.partition({1}, {2})
+        await wait_forever()
+
+    def report(action, reason):
+        if action == "waits" and started.is_set():
+            signal.raise_signal(signal.SIGUSR1)
+
+    async def main():
+        try:
+            async with asyncio.timeout(DEADLINE):
+                await call_as_work(cluster, work)
+        finally:
+            asyncio.get_running_loop().remove_signal_handler(signal.SIGUSR1)
+
+    monkeypatch.setattr("votequorum_ipc.running.coroutine._report", report)
+    with pytest.raises(asyncio.CancelledError):
+        run(main())
+
+
+@in_asyncio
+async def test_state_keyed_by_task_is_shared(call):
+    sessions = {asyncio.current_task(): ["begin"]}
+
+    async def function():
+        sessions.setdefault(asyncio.current_task(), []).append("write")
+
+    await call(function)
+    await call(function)
+    assert list(sessions.values()) == [["begin", "write", "write"]]
+
+
+def test_task_comes_from_factory(run, call):
+    class TracedTask(asyncio.Task):
+        span = "request"
+
+    spans = []
+
+    def create_task(loop, coroutine, **options):
+        return TracedTask(coroutine, loop=loop, **options)
+
+    async def function():
+        await time_out()
+        spans.append(asyncio.current_task().span)
+
+    async def main():
+        asyncio.get_running_loop().set_task_factory(create_task)
+        await asyncio.create_task(call(function))
+
+    run(main())
+    assert spans == ["request"]
+
+
+@in_asyncio
+async def test_anyio_scope_spans_calls(call, anyio):
+    finished = []
+
+    async def connect():
+        group = await stack.enter_async_context(anyio.create_task_group())
+        group.start_soon(take_turns)
+
+    async def disconnect():
+        await stack.aclose()
+        finished.append(True)
+
+    stack = contextlib.AsyncExitStack()
+    await call(connect)
+    await call(disconnect)
+    assert finished
+
+
+@in_asyncio
+async def test_anyio_deadline_is_visible(call, anyio):
+    deadlines = []
+
+    async def function():
+        deadlines.append(anyio.current_effective_deadline())
+
+    with anyio.fail_after(DEADLINE) as scope:
+        await call(function)
+    assert deadlines == [scope.deadline]
+
+
+@in_asyncio
+async def test_debugger_finds_function(call):
+    task = await Service().start(call)
+    names = []
+    coroutine = task.get_coro()
+    while hasattr(coroutine, "cr_await"):
+        names.append(coroutine.cr_frame.f_code.co_name)
+        coroutine = coroutine.cr_await
+    task.cancel()
+    await asyncio.wait([task])
+    assert "wait_forever" in names
 
 
 @in_asyncio
@@ -302,7 +560,7 @@ async def test_cancellation_waits_for_cleanup(call_in_library, swallows):
 async def test_swallowed_timeout_is_raised(call_in_library):
     async def function():
         await time_out()
-        timeout.reschedule(0)
+        call_from_outside(timeout.reschedule, 0)
         with contextlib.suppress(asyncio.CancelledError):
             await wait_forever()
 
@@ -313,7 +571,7 @@ async def test_swallowed_timeout_is_raised(call_in_library):
 
 async def withdraw_cancellation(caller):
     """This is how the asyncio documentation says to suppress a cancellation."""
-    caller.cancel()
+    call_from_outside(caller.cancel)
     try:
         await wait_forever()
     except asyncio.CancelledError:
@@ -330,7 +588,7 @@ async def test_uncancel_withdraws_cancellation(call):
 async def test_uncancel_withdraws_only_one(call_in_library):
     async def function():
         await withdraw_cancellation(caller)
-        caller.cancel()
+        call_from_outside(caller.cancel)
         with contextlib.suppress(asyncio.CancelledError):
             await wait_forever()
 
@@ -362,23 +620,15 @@ async def test_work_restarts_after_uncancel(cluster):
 
 
 @in_asyncio
-async def test_waiting_for_caller_is_explained(cluster):
-    gatherings = asyncio.Queue()
-
-    async def work():
-        gathering = asyncio.gather(caller, return_exceptions=True)
-        gatherings.put_nowait(gathering)
-        await gathering
-
-    caller = asyncio.create_task(call_as_work(cluster, work))
-    gathering = await gatherings.get()
-    try:
-        with pytest.raises(RuntimeError, match=r"deadlock.*all_tasks"):
-            caller.cancel()
-    finally:
-        gathering.set_result([])
-        await asyncio.wait([caller])
-    assert caller.cancelled()
+async def test_saved_cancel_method_is_not_lost(call_in_library):
+    """A signal handler can hold `task.cancel` from before the call."""
+    service = Service(swallows=True)
+    task = asyncio.create_task(call_in_library(service))
+    cancel = task.cancel
+    await service.started.wait()
+    cancel("stop")
+    with pytest.raises(asyncio.CancelledError, match="stop"):
+        await task
 
 
 @in_asyncio
@@ -399,7 +649,7 @@ async def test_second_cancellation_interrupts_cleanup(call):
 @in_asyncio
 @pytest.mark.parametrize("caller_first", [False, True])
 async def test_cancelling_all_tasks_spares_cleanup(call, caller_first):
-    """Shutdown handlers and `asyncio.run` cancel the function's task as well as the caller's."""
+    """Shutdown handlers and `asyncio.run` cancel the library's task as well as the caller's."""
     service = Service()
     task = await service.start(call)
     others = list(asyncio.all_tasks() - {asyncio.current_task(), task})
@@ -452,15 +702,7 @@ async def test_cancellation_as_function_starts(cluster, monkeypatch, turns):
 # --- anyio cancels the caller ---
 
 
-@pytest.fixture(params=[True, False], ids=["anyio4", "anyio3"])
-def with_or_without_message(request, monkeypatch):
-    """The cancellations of anyio 3 have no message to recognize them by."""
-    if not request.param:
-        monkeypatch.setattr("votequorum_ipc._runtime.asyncio_isolation.ANYIO_CANCEL_MESSAGE", "never sent")
-
-
 @in_asyncio
-@pytest.mark.usefixtures("with_or_without_message")
 async def test_anyio_shield_protects_cleanup(call, anyio):
     finished = []
 
@@ -497,7 +739,6 @@ async def test_open_anyio_shield_holds(call, anyio):
 
 
 @in_asyncio
-@pytest.mark.usefixtures("with_or_without_message")
 async def test_anyio_cancellation_is_repeated(call, anyio):
     async def function():
         scope.cancel()

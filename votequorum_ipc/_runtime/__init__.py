@@ -4,7 +4,7 @@
 |---|---|
 | `backend`, `backend_protocol` | detect the caller's backend, and define what a backend provides |
 | `trio_backend`, `asyncio_backend`, `blocking_backend` | the three backends |
-| `asyncio_isolation` | call the program's function in its own asyncio task |
+| `asyncio_isolation` | withdraw the cancellation requests that the program's function leaves behind |
 | `borrowed` | use trio and asyncio without importing them |
 | `tasks` | run coroutines concurrently |
 | `run_lock` | let threads take turns on a blocking handle |

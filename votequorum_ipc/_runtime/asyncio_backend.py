@@ -16,10 +16,10 @@ import select
 import sys
 import types
 import weakref
-from collections.abc import Awaitable, Callable, Coroutine, Generator, Hashable, Iterator, Sequence
+from collections.abc import Callable, Coroutine, Generator, Hashable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final, Self
 
-from .asyncio_isolation import ANYIO_CANCEL_MESSAGE, call_isolated
+from .asyncio_isolation import call_isolated
 from .backend_protocol import INFINITY, Event, TaskGroup
 from .borrowed import BorrowedModule
 from .polling import TemporaryEpoll
@@ -33,6 +33,9 @@ else:
 
 _POLL_INTERVAL: Final = 0.02
 """How often `wait_for_any` polls if the process is out of file descriptors, in seconds."""
+
+_ANYIO_CANCEL_MESSAGE: Final = "cancel scope"
+"""Part of the message by which anyio recognizes its own `CancelledError`."""
 
 
 class _Scope:
@@ -115,7 +118,7 @@ class _PostponedCancellation:
         _postponing_tasks.add(self._task)
         loop.call_soon(_postponing_tasks.discard, self._task)
         # anyio repeats its own cancellations, and ours would break through its shields.
-        if ANYIO_CANCEL_MESSAGE not in str(error):
+        if _ANYIO_CANCEL_MESSAGE not in str(error):
             # The request may have been made before the block, and delivered inside it.
             self._cancelling = min(self._cancelling, self._task.cancelling() - 1)
             loop.call_soon(self._cancel_again, *error.args[:1])
@@ -342,7 +345,7 @@ class AsyncioBackend:
                 raise cancelled
         task.result()
 
-    async def isolated(self, function: Callable[[], Awaitable[None]]) -> None:
+    async def isolated(self, function: Callable[[], Coroutine[Any, Any, None]]) -> None:
         await call_isolated(function)
 
     def is_error_in_flight(self) -> bool:

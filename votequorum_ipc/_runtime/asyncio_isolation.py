@@ -1,29 +1,31 @@
-"""Calls the program's function in an asyncio task of its own, but otherwise like a plain `await`.
+"""Awaits the program's function, and then withdraws the cancellation requests that it has left behind.
 
 Our cancel scopes rely on `Task.cancelling` to tell their own cancellation from a real one. A lot of code
 cancels its own task and never calls `uncancel`: a failed `TaskGroup` before Python 3.13, and older versions
-of anyio, httpx and aiohttp. If such code ran in the caller's task, that task would look cancelled for good.
+of anyio, httpx and aiohttp. The task would then look cancelled for good. We can't move the function to a
+child task, because programs rely on `current_task` and `all_tasks`.
 
-Awaiting an ordinary task would differ from awaiting the function, so we make up for each difference:
+A request is *internal* if it comes from the function's context, which its callbacks and child tasks inherit.
 
-| with an ordinary task | here |
-|---|---|
-| context variables are set in a copy of the context | both tasks use the same context |
-| the caller can't tell that the function swallowed a cancellation | we raise it when the function returns |
-| `uncancel` leaves the caller cancelled | it withdraws the caller's cancellation too |
-| `SystemExit` and `KeyboardInterrupt` stop the event loop | they are raised in the caller |
-| the exception that the caller is handling is not chained | the task handles that exception too |
-| anyio's repeated cancellation breaks through shields | it is passed on through an anyio cancel scope |
+| request | its `CancelledError` | example | when the function exits |
+|---|---|---|---|
+| internal | was caught | a library's timeout | we withdraw the request |
+| internal | propagates, or is yet to be raised | the function's SIGTERM handler | the request stays |
+| external | propagates | a loss of quorum | the request stays |
+| external | was caught | a bare `except` | the request stays, and we raise the error again |
+
+asyncio has no hooks for this. We wrap the task's methods to see the requests, and the function's coroutine to
+see the errors.
 """
 
 from __future__ import annotations
 
 import contextlib
 import contextvars
-import functools
 import sys
-from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Any, Final
+import weakref
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterator
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from .._util.exception_groups import reraise
 from .borrowed import BorrowedModule
@@ -33,169 +35,119 @@ if TYPE_CHECKING:
 else:
     asyncio = BorrowedModule("asyncio")
 
-anyio: Final = BorrowedModule("anyio")
-
-ANYIO_CANCEL_MESSAGE: Final = "cancel scope"
-"""Part of the message by which anyio recognizes its own `CancelledError`."""
-
-_ANYIO_BACKEND: Final = "anyio._backends._asyncio"
-"""anyio imports this module for its first cancel scope. Until then, the caller can't be inside one."""
+_enclosing_calls: Final = contextvars.ContextVar[tuple[object, ...]]("enclosing_calls", default=())
 
 
-async def call_isolated(function: Callable[[], Awaitable[None]]) -> None:
+async def call_isolated(function: Callable[[], Coroutine[Any, Any, None]]) -> None:
     """Implement `Backend.isolated`."""
-    context = await _context_future_class()()
-    # After a timeout, this is only correct once the task has yielded; see `is_error_in_flight`.
-    handled_error = sys.exception()
-    await _Call(function, context, handled_error).wait()
+    task = asyncio.current_task()
+    assert task is not None
+    requests_before = task.cancelling()
+    requests = _Requests(task)
+    with _override(task, "cancel", requests.cancel), _override(task, "uncancel", requests.uncancel):
+        token = _enclosing_calls.set((*_enclosing_calls.get(), requests.call_id))
+        try:
+            await _ObservedCoroutine(function(), requests.on_resume)
+        finally:
+            requests.withdraw_caught(sys.exception())
+            with contextlib.suppress(ValueError):  # a pending task is destroyed in another context
+                _enclosing_calls.reset(token)
+    if requests.external_error is not None and task.cancelling() > requests_before:
+        reraise(requests.external_error)
 
 
-class _Call:
-    """A task that runs the function."""
+class _Requests:
+    """Tracks a task's cancellation requests during one call of the function."""
+
+    def __init__(self, task: asyncio.Task[Any]) -> None:
+        self.call_id = object()
+        self.external_error: BaseException | None = None
+        """The error that delivered the latest external request."""
+        self._task = task
+        self._cancel = task.cancel
+        self._uncancel = task.uncancel
+        self._external = task.cancelling()
+        self._internal = 0
+        """The function's calls of `cancel`, minus its calls of `uncancel`."""
+        self._undelivered = 0
+        """The number of internal requests since the function was last resumed."""
+        self._delivered = weakref.WeakKeyDictionary[BaseException, int]()
+        """The number of internal requests that each error has delivered, from the oldest to the newest."""
+
+    def cancel(self, msg: Any = None) -> bool:
+        if self.call_id in _enclosing_calls.get():
+            self._internal += 1
+            self._undelivered += 1
+        return self._cancel(msg)
+
+    def uncancel(self) -> int:
+        if self.call_id in _enclosing_calls.get() and self._task.cancelling():
+            self._internal -= 1
+            if self._undelivered:
+                self._undelivered -= 1
+            elif self._delivered:
+                self._delivered.popitem()
+        return self._uncancel()
+
+    def on_resume(self, error: BaseException | None) -> None:
+        """Attribute the new requests to the error that is being thrown into the function, if any."""
+        if isinstance(error, asyncio.CancelledError):
+            if self._undelivered:
+                self._delivered[error] = self._undelivered
+            # `cancel` can't count these, because the program may have saved the original method.
+            external = self._task.cancelling() - self._internal
+            if external > self._external:
+                self.external_error = error
+            self._external = external
+        self._undelivered = 0
+
+    def withdraw_caught(self, error: BaseException | None) -> None:
+        """Withdraw the internal requests that the function has caught, given the error that it exits with."""
+        caught = self._internal - self._undelivered
+        # If a second cancellation interrupts the cleanup, the first one becomes its context.
+        while isinstance(error, asyncio.CancelledError):
+            caught -= self._delivered.get(error, 0)
+            error = error.__context__
+        for _ in range(caught):
+            self._uncancel()
+
+
+class _ObservedCoroutine(Awaitable[None], Generator[Any, Any, None]):
+    """Calls `on_resume` before each step of a coroutine, with the error that is thrown into it, if any."""
 
     def __init__(
-        self,
-        function: Callable[[], Awaitable[None]],
-        context: contextvars.Context,
-        handled_error: BaseException | None,
+        self, coroutine: Coroutine[Any, Any, None], on_resume: Callable[[BaseException | None], None]
     ) -> None:
-        self._error: BaseException | None = None
-        self._waiter: asyncio.Future[None]
-        self._requests = 0
-        """The number of times that the caller has been cancelled."""
-        self._forwarded_requests = 0
-        """The number of those requests that the task has counted."""
-        self._anyio_scope: Any = None
-        """Encloses the function, in place of the caller's anyio cancel scopes."""
-        if _ANYIO_BACKEND in sys.modules:
-            self._anyio_scope = anyio.CancelScope()
+        self._coroutine = coroutine
+        self._on_resume = on_resume
 
-        caller = asyncio.current_task()
-        assert caller is not None
-        self._caller = caller
-        # `create_task` might start the task eagerly, and fail because the caller has entered the context.
-        self._task = asyncio.Task(self._run(function, handled_error), name=caller.get_name(), context=context)
-        self._task.add_done_callback(self._wake_caller)
+    def __await__(self) -> Self:
+        return self
 
-    async def wait(self) -> None:
-        """Wait until the function has finished, even if the caller is cancelled."""
-        cancellation = None
-        shield: contextlib.AbstractContextManager[object] = contextlib.nullcontext()
-        while not self._task.done():
-            self._waiter = _waiter_class()(self._cancel)
-            try:
-                with shield:
-                    await self._waiter
-            except asyncio.CancelledError as error:
-                cancellation = error
-                shield = self._take_over_from_anyio()
-        withdrawn_requests = self._forwarded_requests - self._task.cancelling()
-        for _ in range(withdrawn_requests):
-            self._caller.uncancel()
-        if self._error is not None:
-            reraise(self._error)
-        if cancellation is not None and withdrawn_requests < self._requests:
-            reraise(cancellation)
-        self._task.result()  # The task itself may have been cancelled before or after the function ran.
+    def send(self, value: Any) -> Any:
+        self._on_resume(None)
+        return self._coroutine.send(value)
 
-    async def _run(
-        self, function: Callable[[], Awaitable[None]], handled_error: BaseException | None
-    ) -> None:
-        try:
-            with self._anyio_scope or contextlib.nullcontext():
-                await _call_while_handling(handled_error, function)
-        except BaseException as error:
-            self._error = error
+    def throw(self, error: Any, *details: Any) -> Any:
+        self._on_resume(error)
+        return self._coroutine.throw(error, *details)
 
-    def _wake_caller(self, task: object) -> None:
-        if not self._waiter.done():
-            self._waiter.set_result(None)
+    def close(self) -> None:
+        self._coroutine.close()
 
-    def _cancel(self, message: object) -> None:
-        self._requests += 1
-        if self._anyio_scope is not None and ANYIO_CANCEL_MESSAGE in str(message):
-            self._anyio_scope.cancel()
-        elif self._task.cancel(message):
-            self._forwarded_requests += 1
-
-    def _take_over_from_anyio(self) -> contextlib.AbstractContextManager[object]:
-        """If anyio has cancelled the caller, cancel the function's scope, and return a shield for the caller.
-
-        Without the shield, anyio would cancel the caller again in every turn of the event loop.
-        """
-        if self._anyio_scope is None or not _is_cancelled_by_anyio():
-            return contextlib.nullcontext()
-        self._anyio_scope.cancel()  # anyio 3 sends no message, so `_cancel` can't recognize it
-        shield: contextlib.AbstractContextManager[object] = anyio.CancelScope(shield=True)
-        return shield
+    def __getattr__(self, name: str) -> Any:
+        # Debuggers follow `cr_await` and `cr_frame` to show where a task is waiting.
+        return getattr(self._coroutine, name)
 
 
-def _is_cancelled_by_anyio() -> bool:
-    # Awaiting the checkpoint would consume any other cancellation that arrives meanwhile.
-    with contextlib.closing(anyio.lowlevel.checkpoint_if_cancelled()) as checkpoint:
-        try:
-            checkpoint.send(None)
-        except StopIteration:
-            return False
-    return True
-
-
-async def _call_while_handling(error: BaseException | None, function: Callable[[], Awaitable[None]]) -> None:
-    """Call `function` in an `except` block for `error`, so that Python chains new exceptions to `error`."""
-    if error is None:
-        await function()
-        return
-    traceback = error.__traceback__
+@contextlib.contextmanager
+def _override(instance: object, name: str, method: object) -> Iterator[None]:
+    """Temporarily replace a method of one object."""
+    previous = getattr(instance, name)
+    setattr(instance, name, method)
     try:
-        reraise(error)
-    except BaseException:
-        error.__traceback__ = traceback
-        await function()
-
-
-# These classes are defined on first use, because their base doesn't exist until the program imports asyncio.
-
-
-@functools.cache
-def _context_future_class() -> Callable[[], asyncio.Future[contextvars.Context]]:
-    class ContextFuture(asyncio.Future[contextvars.Context]):
-        """Its result is the context of the task that awaits it. Python 3.11 lacks `Task.get_context`."""
-
-        def add_done_callback(self, callback: Any, /, *, context: contextvars.Context | None = None) -> None:
-            assert context is not None
-            super().add_done_callback(callback, context=context)
-            self.set_result(context)
-
-    return ContextFuture
-
-
-@functools.cache
-def _waiter_class() -> Callable[[Callable[[object], None]], asyncio.Future[None]]:
-    class Waiter(asyncio.Future[None]):
-        """Calls `on_cancel(message)` as soon as the task that awaits it is cancelled.
-
-        `asyncio.run` and many shutdown handlers cancel both the caller and the function's task. If we waited
-        for the caller to wake up, its cancellation would arrive late, and interrupt the function's cleanup.
-        """
-
-        def __init__(self, on_cancel: Callable[[object], None]) -> None:
-            super().__init__()
-            self._on_cancel = on_cancel
-            self._is_forwarding = False
-
-        def cancel(self, msg: Any = None) -> bool:
-            if self._is_forwarding:
-                # Cancelling a task cancels whatever it awaits, and that has led back to the caller.
-                raise RuntimeError(
-                    "deadlock: the function is waiting for the task that called run_while_quorate or "
-                    "run_qdevice; wait only for the tasks that it started, not for asyncio.all_tasks()"
-                )
-            is_cancelled = super().cancel(msg)
-            self._is_forwarding = True
-            try:
-                self._on_cancel(msg)
-            finally:
-                self._is_forwarding = False
-            return is_cancelled
-
-    return Waiter
+        yield
+    finally:
+        delattr(instance, name)
+        if getattr(instance, name) != previous:  # an enclosing call has replaced it too
+            setattr(instance, name, previous)

@@ -6,7 +6,7 @@ The rest of the library is written only once, as coroutines that do all their wa
 from __future__ import annotations
 
 import select
-from collections.abc import Awaitable, Callable, Coroutine, Hashable, Sequence
+from collections.abc import Callable, Coroutine, Hashable, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from typing import TYPE_CHECKING, Any, Final, Protocol, Self
 
@@ -106,11 +106,10 @@ class Backend(Protocol):
         An exception from the function comes first.
         """
 
-    async def isolated(self, function: Callable[[], Awaitable[None]]) -> None:
-        """Run an async function, so that the cancellations that it uses internally can't affect the caller.
+    async def isolated(self, function: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        """Await a function in this task, and hide the cancellations that it both causes and catches.
 
-        If the caller is cancelled, so is the function, and this method waits for it to finish. It then raises
-        the function's exception, or else the cancellation, even if the function has swallowed it.
+        Any other cancellation stays in effect, even if the function swallows it.
         """
 
     def is_error_in_flight(self) -> bool:

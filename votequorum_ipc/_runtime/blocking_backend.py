@@ -17,7 +17,7 @@ import select
 import sys
 import threading
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Hashable, Sequence
+from collections.abc import Callable, Coroutine, Hashable, Sequence
 from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
@@ -505,7 +505,7 @@ class BlockingBackend:
         finally:
             run.scope = outer_scope
 
-    async def isolated(self, function: Callable[[], Awaitable[None]]) -> None:
+    async def isolated(self, function: Callable[[], Coroutine[Any, Any, None]]) -> None:
         await function()
 
     def is_error_in_flight(self) -> bool:

@@ -34,14 +34,13 @@ async def run_with_background_task(work: Callable[[], Awaitable[T]], background:
 
     async def run_work() -> None:
         nonlocal result
-        # If `background` started any earlier, it could cancel `work` before its first step.
-        start(background, scope.cancel)
         result = await work()
 
     with preserve_exception_group() as record_original, collapse_exception_group():
         async with backend.tasks() as (start, cancel):
             scope: Any = backend.move_on_after(INFINITY)
             with scope, record_original():
+                start(background, scope.cancel)
                 await backend.isolated(run_work)
             cancel()
     return result

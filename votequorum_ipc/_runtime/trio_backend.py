@@ -90,7 +90,7 @@ class TrioBackend:
         with trio.CancelScope(shield=True):
             await function()
 
-    async def isolated(self, function: Callable[[], Awaitable[None]]) -> None:
+    async def isolated(self, function: Callable[[], Coroutine[Any, Any, None]]) -> None:
         await function()
 
     def is_error_in_flight(self) -> bool:

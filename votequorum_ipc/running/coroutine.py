@@ -73,9 +73,6 @@ async def run_while_quorate(
     Both limits include any time during which the machine is suspended or the process is stopped by a signal.
     If a limit expires during that time, the process is killed without a traceback.
 
-    Under asyncio, each call of `work` runs in a new task, which shares the caller's context variables. `work`
-    must not cancel or wait for `asyncio.all_tasks()`, because that includes the caller's task.
-
     Child processes started by `work` are not killed. Use `votequorum-ipc run` if you need that.
 
     Args:
