@@ -277,6 +277,21 @@ async def test_restart_during_timeout(cluster):
 
 
 @in_asyncio
+async def test_restart_after_outside_expires_timeout(cluster):
+    """Another task causes the `cancel`, but the function makes the matching `uncancel`."""
+
+    async def work():
+        await time_out()
+        with pytest.raises(TimeoutError):  # noqa: PT012
+            async with asyncio.timeout(None) as timeout:
+                call_from_outside(timeout.reschedule, 0)
+                await wait_forever()
+        await lose_quorum(cluster)
+
+    assert await is_restarted(cluster, work)
+
+
+@in_asyncio
 async def test_restart_while_handling_timeout(cluster):
     async def request():
         call_after(1, asyncio.current_task().cancel)
@@ -617,6 +632,46 @@ async def test_work_restarts_after_uncancel(cluster):
 
     assert await run_while_quorate(work, address=cluster.address()) == 2
     assert caller.cancelling() == 0
+
+
+@in_asyncio
+async def test_swallowed_stop_during_timeout(call_in_library):
+    """The timeout's `uncancel` withdraws its own request, although it sees the error of the other one."""
+
+    async def function():
+        with contextlib.suppress(asyncio.CancelledError):
+            async with asyncio.timeout(0):
+                try:
+                    await wait_forever()
+                finally:
+                    call_from_outside(asyncio.current_task().cancel, "stop")
+                    await wait_forever()
+
+    with pytest.raises(asyncio.CancelledError, match="stop"):
+        await asyncio.create_task(call_in_library(function))
+
+
+@in_asyncio
+async def test_swallowed_stop_in_failing_group(call_in_library):
+    """Since Python 3.13, the group repeats the request with `uncancel` and `cancel`."""
+
+    async def child(parent):
+        call_from_outside(parent.cancel)
+        try:
+            await wait_forever()
+        finally:
+            raise ConnectionResetError
+
+    async def function():
+        with contextlib.suppress(ExceptionGroup):
+            async with asyncio.TaskGroup() as group:
+                group.create_task(child(asyncio.current_task()))
+                await wait_forever()
+        with contextlib.suppress(asyncio.CancelledError):
+            await take_turns()
+
+    with pytest.raises(asyncio.CancelledError):
+        await asyncio.create_task(call_in_library(function))
 
 
 @in_asyncio

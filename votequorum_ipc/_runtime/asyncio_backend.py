@@ -57,6 +57,8 @@ class _Scope:
         self._task = task
         self._cancelling = task.cancelling()
         """The number of cancellation requests that were pending before this scope was entered."""
+        self._context = contextvars.copy_context()
+        """Attributes our request to the code that entered the scope; see `asyncio_isolation`."""
         if self._seconds < INFINITY:
             self._timer = asyncio.get_running_loop().call_later(max(0, self._seconds), self._expire)
         return self
@@ -66,7 +68,7 @@ class _Scope:
         # A reader callback calls this in every turn of the loop, so it must not postpone the cancellation.
         loop = self._task.get_loop()
         if not loop.is_closed():
-            loop.call_soon(self._expire)
+            loop.call_soon(self._expire, context=self._context)
 
     def _expire(self) -> None:
         if self._task.cancelling() > self._cancelling:

@@ -67,6 +67,7 @@ class _Requests:
         self._cancel = task.cancel
         self._uncancel = task.uncancel
         self._external = task.cancelling()
+        """The number of other requests that we know of."""
         self._internal = 0
         """The function's calls of `cancel`, minus its calls of `uncancel`."""
         self._undelivered = 0
@@ -75,18 +76,20 @@ class _Requests:
         """The number of internal requests that each error has delivered, from the oldest to the newest."""
 
     def cancel(self, msg: Any = None) -> bool:
-        if self.call_id in _enclosing_calls.get():
+        if self._is_internal():
             self._internal += 1
             self._undelivered += 1
         return self._cancel(msg)
 
     def uncancel(self) -> int:
-        if self.call_id in _enclosing_calls.get() and self._task.cancelling():
+        if self._is_internal() and self._task.cancelling():
             self._internal -= 1
             if self._undelivered:
                 self._undelivered -= 1
             elif self._delivered:
                 self._delivered.popitem()
+        elif self._external:
+            self._external -= 1
         return self._uncancel()
 
     def on_resume(self, error: BaseException | None) -> None:
@@ -103,13 +106,24 @@ class _Requests:
 
     def withdraw_caught(self, error: BaseException | None) -> None:
         """Withdraw the internal requests that the function has caught, given the error that it exits with."""
-        caught = self._internal - self._undelivered
-        # If a second cancellation interrupts the cleanup, the first one becomes its context.
-        while isinstance(error, asyncio.CancelledError):
-            caught -= self._delivered.get(error, 0)
-            error = error.__context__
+        caught = self._internal - self._undelivered - self._delivered_by(error)
         for _ in range(caught):
             self._uncancel()
+
+    def _is_internal(self) -> bool:
+        """Return whether the running call of `cancel` or `uncancel` is about an internal request."""
+        error = sys.exception()
+        if error is not None and error is self.external_error and not self._delivered_by(error):
+            return False  # for example, another task has made one of the function's timeouts expire
+        return self.call_id in _enclosing_calls.get()
+
+    def _delivered_by(self, error: BaseException | None) -> int:
+        """Count the internal requests behind a cancellation, and behind those that it has interrupted."""
+        count = 0
+        while isinstance(error, asyncio.CancelledError):
+            count += self._delivered.get(error, 0)
+            error = error.__context__
+        return count
 
 
 class _ObservedCoroutine(Awaitable[None], Generator[Any, Any, None]):
