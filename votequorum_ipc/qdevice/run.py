@@ -79,8 +79,6 @@ async def run_qdevice(
     during a call, that call is cancelled. `vote` must return a bool within `View.time_left`. If it raises an
     exception or returns anything else, the vote is withdrawn. If it returns True but the vote cannot be sent
     within one second, for example because another task blocks the event loop, the result is discarded.
-    Under asyncio, each call runs in a new task, which shares the caller's context variables. `vote` must
-    not cancel or wait for `asyncio.all_tasks()`, because that includes the caller's task.
 
     On cancellation, the device is unregistered and its vote withdrawn. If the daemon exits, or corosync.conf
     is reloaded with settings that are incompatible with a device, this function keeps retrying until it can
