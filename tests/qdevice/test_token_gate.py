@@ -209,6 +209,17 @@ async def test_first_vote_on_ring_needs_no_probe(mock_clock, cluster, device, pr
     assert not probes
 
 
+async def test_cast_replaces_no_after_held_yes(cluster, device):
+    """Without the gate, the yes would have followed the no into totem's queue."""
+    await device.cast(True)
+    cluster.partition({1}, {2})
+    await device.cast(False)
+    await device.cast(True)
+    cluster.advance(FAILOVER)
+    await device.cast(True, await device.next_view())
+    assert cluster.has_quorum(1)
+
+
 async def test_successor_votes_for_waiting_ring(cluster):
     await leave_vote(cluster, False)
     cluster.partition({1}, {2})

@@ -292,12 +292,18 @@ class QuorumDevice:
             voting_round = self._round
         else:
             voting_round = Round(view.ring_id, min(self._deadline_of(view), steady_time() + MAX_VOTE_AGE))
+        was_holding_back = self._is_holding_back
         try:
             await self._poll(vote, voting_round)
         finally:
             # Even if the poll failed, the caller's next decision applies to the current membership.
             self._round = self._schedule.current_round(steady_time())
         self._schedule.timeouts = await self._settings.refresh()
+        if was_holding_back:
+            # Holding back may have left a no in totem's queue, and the caller may be about to sleep. cmap
+            # only responds after the synchronization, so corosync has usually restored that no by now.
+            await self._votequorum.dispatch(DispatchFlags.ALL)
+            await retry(self._correct_old_vote, deadline=_loop_deadline(voting_round))
         # If cmap did not respond during registration, this is our first chance to notice that
         # quorum.device.model isn't set.
         await self._check_has_votes(_loop_deadline(voting_round))
@@ -504,7 +510,7 @@ class QuorumDevice:
             self._is_holding_back = is_held_back
             # If another task has seen a new ring by now, the gate stays open for that ring's first vote.
             if not is_held_back and self._schedule.is_current(voting_round):
-                self._gate.close()
+                self._gate.require_probe()
             await self._gate.disconnect_if_idle()
 
     def _needs_token(self, voting_round: Round) -> bool:

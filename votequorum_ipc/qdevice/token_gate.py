@@ -52,7 +52,7 @@ class TokenGate:
         return self._cpg is not None
 
     def is_open(self) -> bool:
-        """Return whether a change to yes may be sent now."""
+        """Check on a pending probe, and return whether a change to yes may be sent now."""
         if self.is_pending:
             if self._has_probe_ended():
                 # Any loop that keeps the device alive casts its next vote in this time.
@@ -68,8 +68,8 @@ class TokenGate:
         for waiter in self._waiters:
             waiter.set()
 
-    def close(self) -> None:
-        """Require a new proof for the next change to yes."""
+    def require_probe(self) -> None:
+        """Discard any proof, so that the next change to yes needs a new one."""
         self.open_until(-math.inf)
         self._was_silent = False
 
@@ -88,6 +88,7 @@ class TokenGate:
         elif not self.is_open():  # Another task may have seen a new ring by now.
             self._cpg = cpg
             self._pending_at = steady_time()
+            # Any cpg event ends the wait. The simulator relies on that, because its clock may stand still.
             with move_on_after(deadline - steady_time()):
                 while self.is_pending and not cpg.has_news():
                     await self.wait_for_news()
