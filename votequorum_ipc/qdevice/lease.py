@@ -5,40 +5,31 @@ heartbeat, the holder writes a new record with the next number each time its cal
 sees no new record for `silence` seconds, it takes over the lease. The new holder doesn't vote until all the
 votes cast in the previous holder's partition have expired.
 
+A vote is safe if a recent read shows that the holder is in the voter's partition, because any takeover comes
+after that read. Renewals only keep other nodes from taking over, so their speed doesn't affect safety.
+
 The protocol compares only durations measured on one node, so clocks need not be synchronized. The holder
 never releases the lease explicitly, even on a clean exit. It just lets the lease expire.
 """
 
 from __future__ import annotations
 
-import concurrent.futures
 import json
 import os
-import re
-import secrets
-import threading
-from collections.abc import Callable
 from dataclasses import dataclass
-from functools import partial
-from pathlib import Path
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
-from .._runtime.backend import sleep, steady_time
+from .._runtime.backend import steady_time
 from ..errors import Timeout
-from ..retry import Backoff
 from .device import View
+from .lease_directory import LeaseDirectory as LeaseDirectory
 from .schedule import MAX_VOTE_AGE
-
-T = TypeVar("T")
 
 FORMAT: Final = 1
 """The version of the record format."""
 
-# The initial and maximum delays between checks on the thread that accesses the file system, in seconds.
-_INITIAL_POLL_DELAY: Final = 0.001
-_MAX_POLL_DELAY: Final = 0.1
-
-_FILE_NAME: Final = re.compile(r"lease\.(?P<number>\d{1,18})(?P<temporary>\.\w+)?")
+_MAX_WASTED_RENEWALS: Final = 5
+"""The holder lets the lease expire after this many consecutive renewals that led to no decision."""
 
 
 class LeaseStore(Protocol):
@@ -100,6 +91,10 @@ class Lease:
     takes `silence + vote_life` seconds, or 10 + 42 with the defaults, plus a few polling intervals. This
     also applies if the holder shuts down cleanly; see "Taking a node down" in docs/quorum-devices.md.
 
+    A node only votes if it can read the store within one second. If the holder renews the lease five times in
+    a row, but each call then fails or is cancelled, it stops renewing for `silence + vote_life` seconds so
+    that another node can take over.
+
     A partition that would have at most half of all configured votes with the device gets neither the lease
     nor the vote, unless the device has `master_wins` or an operator has lowered the expected votes. Some
     vote counts let two partitions be quorate with any device. The device then logs a warning when it starts.
@@ -127,6 +122,11 @@ class Lease:
         self._latest: _Record | None = None
         self._latest_seen_at = 0.0
         """When this node first read `_latest`, or was last in a minority if that is later."""
+        self._acquired_at = 0.0
+        """The latest time at which the current holder can have acquired the lease."""
+        self._last_useful_number = 0
+        """The number of the last renewal that led to a decision, or else of the first record that this node
+        read from the current holder."""
         self.reason = ""
         """The explanation for the most recent decision, as shown by `votequorum-ipc qdevice status`."""
 
@@ -135,7 +135,7 @@ class Lease:
 
         Raises:
             OSError: The store is unavailable, or its record is invalid.
-            Timeout: The store took more than one second, so its response may be stale.
+            Timeout: Reading the store took more than one second, so its response may be stale.
         """
         self.reason = ""
         started = steady_time()
@@ -146,23 +146,30 @@ class Lease:
             # The holder may be in a minority too, so its silence doesn't mean that it has failed.
             self._latest_seen_at = steady_time()
             return False
-        next_record = self._next_record(record, view.node_id, started)
+        next_record = self._next_record(record, view, started)
         if next_record is not None:
-            started = steady_time()
             await self._store.write(next_record.number, next_record.encode())
+            started = steady_time()
             record = await self._read()  # Another node may have won the race.
         if steady_time() - started > MAX_VOTE_AGE:
             raise Timeout(f"the lease store took longer than {MAX_VOTE_AGE:g} s to respond")
+        if next_record is not None:
+            self._last_useful_number = next_record.number
         return self._may_vote(record, view)
 
-    def _next_record(self, record: _Record | None, node_id: int, now: float) -> _Record | None:
-        """Return the record that renews or acquires the lease, or None if another node still holds it."""
+    def _next_record(self, record: _Record | None, view: View, now: float) -> _Record | None:
+        """Return the record that renews or acquires the lease, or None if this node must not write."""
+        node_id = view.node_id
         if record is None:
             return _Record(number=1, holder=node_id, since=1, age=0.0)
         number = record.number + 1
         elapsed = now - self._latest_seen_at
         if record.holder == node_id:
-            return _Record(number, holder=node_id, since=record.since, age=record.age + elapsed)
+            wasted_renewals = record.number - self._last_useful_number
+            # Other nodes need `silence` and two polling intervals to take over. `vote_life` covers those.
+            if wasted_renewals >= _MAX_WASTED_RENEWALS and elapsed < self._silence + view.vote_life:
+                return None
+            return _Record(number, holder=node_id, since=record.since, age=now - self._acquired_at)
         if elapsed > self._silence:
             return _Record(number, holder=node_id, since=number, age=0.0)
         return None
@@ -191,118 +198,10 @@ class Lease:
             record = _Record.decode(number, data)
         except (ValueError, KeyError, TypeError) as error:
             raise OSError(f"lease record {number} is invalid: {error!r}") from None
+        if self._latest is None or (record.holder, record.since) != (self._latest.holder, self._latest.since):
+            self._acquired_at = steady_time() - record.age
+            self._last_useful_number = record.number
         if record != self._latest:
             self._latest = record
             self._latest_seen_at = steady_time()
         return record
-
-
-class LeaseDirectory:
-    """A `LeaseStore` that keeps records in a shared directory, as files `lease.1`, `lease.2` and so on.
-
-    The directory must already exist, below the file system's mount point. The mount point itself also exists
-    while nothing is mounted, so a node could take a lease of its own there.
-
-    Writes must be visible to other nodes immediately. For NFS, use the mount options `noac,lookupcache=none`.
-    The file system must not depend on the quorum of this cluster, which rules out GFS2 and OCFS2.
-
-    Each operation runs in a worker thread, so that a hung file system does not block the event loop.
-    """
-
-    def __init__(self, directory: str | os.PathLike[str]) -> None:
-        self._directory = Path(directory)
-        self._thread = threading.Thread()
-        self._result: concurrent.futures.Future[Any] = concurrent.futures.Future()
-
-    async def read(self) -> tuple[int, bytes] | None:
-        """See `LeaseStore.read`."""
-        return await self._run_in_thread(self._read)
-
-    async def write(self, number: int, record: bytes) -> bool:
-        """See `LeaseStore.write`."""
-        return await self._run_in_thread(partial(self._write, number, record))
-
-    async def _run_in_thread(self, function: Callable[[], T]) -> T:
-        """Call a function in a new thread.
-
-        If we are cancelled, the thread keeps running, and the next call waits for it to finish. A hung file
-        system therefore ties up only one thread.
-        """
-        result: concurrent.futures.Future[T] = concurrent.futures.Future()
-
-        def run() -> None:
-            try:
-                result.set_result(function())
-            except Exception as error:
-                result.set_exception(error)
-
-        await self._wait_for_thread()
-        self._result = result
-        self._thread = threading.Thread(target=run, daemon=True)
-        self._thread.start()
-        # Sleep even if the thread has finished already, so that its speed doesn't affect a mock clock.
-        await sleep(Backoff(_INITIAL_POLL_DELAY).pause())
-        await self._wait_for_thread()
-        return result.result()
-
-    async def _wait_for_thread(self) -> None:
-        backoff = Backoff(_INITIAL_POLL_DELAY, _MAX_POLL_DELAY)
-        # A thread stays alive for a moment after its work. In a forked child, it is dead without a result.
-        while self._thread.is_alive() and not self._result.done():
-            await sleep(backoff.pause())
-
-    def _read(self) -> tuple[int, bytes] | None:
-        newest = self._newest_number()
-        while newest is not None:
-            try:
-                return newest, self._path(newest).read_bytes()
-            except FileNotFoundError:
-                # Normally, a writer has removed this record since we listed the directory. If the record is
-                # still listed, as a dangling symlink would be, retrying won't help.
-                missing = newest
-                newest = self._newest_number()
-                if newest == missing:
-                    raise
-        return None
-
-    def _write(self, number: int, record: bytes) -> bool:
-        # link(2) is atomic and fails if the target exists, so if two nodes try to create the same lease file,
-        # only one of them succeeds.
-        temporary = self._directory / f"lease.{number}.{secrets.token_hex(8)}"
-        try:
-            with temporary.open("xb") as file:
-                file.write(record)
-                file.flush()
-                os.fsync(file.fileno())
-            self._path(number).hardlink_to(temporary)
-        except FileExistsError:
-            return False
-        finally:
-            temporary.unlink(missing_ok=True)
-
-        newest = self._newest_number()
-        if newest is not None and newest > number:
-            # We lost the race after all. A record with this number did exist, and we were able to create the
-            # file only because that record had already been cleaned up.
-            self._path(number).unlink(missing_ok=True)
-            return False
-        self._remove_before(number - 1)
-        return True
-
-    def _remove_before(self, number: int) -> None:
-        """Remove all files numbered below `number`, including temporary files left by killed writers."""
-        for path in self._directory.iterdir():
-            match = _FILE_NAME.fullmatch(path.name)
-            if match and int(match["number"]) < number:
-                path.unlink(missing_ok=True)
-
-    def _newest_number(self) -> int | None:
-        numbers = []
-        for path in self._directory.iterdir():
-            match = _FILE_NAME.fullmatch(path.name)
-            if match and not match["temporary"]:
-                numbers.append(int(match["number"]))
-        return max(numbers, default=None)
-
-    def _path(self, number: int) -> Path:
-        return self._directory / f"lease.{number}"

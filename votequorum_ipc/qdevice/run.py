@@ -51,6 +51,7 @@ DECISION_FAILED: Final = "the vote callback failed"
 SAID_YES: Final = "the vote callback returned True"
 SAID_NO: Final = "the vote callback returned False"
 LATE: Final = "the decision took too long"
+STORE_HUNG: Final = f"{LATE}: the lease store is not responding"
 CHANGED: Final = "the membership changed before the vote could be cast"
 
 _log = logging.getLogger(__name__)
@@ -168,7 +169,7 @@ class _VotingLoop:
 
         If the callback times out or the membership changes, cancel the callback and don't vote.
         """
-        cancel_reason = LATE
+        cancel_reason = STORE_HUNG if isinstance(self._vote, Lease) else LATE
         connection_error: CsError | None = None
         has_decided = False
 
@@ -239,7 +240,7 @@ class _VotingLoop:
         if self._last_logged != (ballot.vote, ballot.reason):
             self._last_logged = (ballot.vote, ballot.reason)
             level = logging.INFO
-            if ballot.reason.startswith(DECISION_FAILED):
+            if ballot.reason.startswith((DECISION_FAILED, STORE_HUNG)):
                 level = logging.WARNING
             name = printable(self._device.name)
             _log.log(level, "quorum device %s %s: %s", name, ballot.effect, printable(ballot.reason))

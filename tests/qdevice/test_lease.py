@@ -1,0 +1,175 @@
+"""Tests a `Lease` whose store is slow. test_examples.py covers a store that works."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import math
+from dataclasses import dataclass
+from functools import partial
+
+import pytest
+import trio
+
+from votequorum_ipc import RingId, Timeout
+from votequorum_ipc.qdevice import Lease, View, run_qdevice
+from votequorum_ipc.testing import DeviceConfig, simulated_cluster
+
+INTERVAL = 2
+TIME_FOR_ROUND = 9
+
+
+@dataclass
+class Store:
+    """One node's connection to the shared records. The faults occur after a write has taken effect."""
+
+    records: dict[int, bytes]
+    read_delay: float = 0
+    write_delay: float = 0
+    loses_response: bool = False
+    is_full: bool = False
+
+    async def read(self):
+        newest = max(self.records.items(), default=None)
+        await trio.sleep(self.read_delay)
+        return newest
+
+    async def write(self, number, record):
+        if self.is_full:
+            raise OSError("the store is full")
+        is_newest = number > max(self.records, default=0)
+        if is_newest:
+            self.records[number] = record
+        await trio.sleep(self.write_delay)
+        if self.loses_response:
+            raise OSError("the response was lost")
+        return is_newest
+
+
+class Node:
+    """A node in a partition of its own."""
+
+    def __init__(self, node_id, records):
+        self.node_id = node_id
+        self.store = Store(records)
+        self.lease = Lease(self.store)
+        self.votes = False
+
+    async def decide(self):
+        deadline = trio.current_time() + TIME_FOR_ROUND
+        view = View(RingId(1, 4), (self.node_id,), self.node_id, True, 3, 2, deadline)
+        self.votes = False
+        with trio.move_on_at(deadline), contextlib.suppress(OSError, Timeout):
+            self.votes = await self.lease(view)
+
+    async def run_until(self, end):
+        while trio.current_time() < end:
+            due = trio.current_time() + INTERVAL
+            await self.decide()
+            await trio.sleep_until(due)
+
+
+async def run(*nodes, seconds):
+    async with trio.open_nursery() as nursery:
+        for node in nodes:
+            nursery.start_soon(node.run_until, trio.current_time() + seconds)
+
+
+@pytest.fixture
+async def holder(monkeypatch):
+    monkeypatch.setattr("votequorum_ipc.qdevice.lease.steady_time", trio.current_time)
+    node = Node(1, {})
+    await node.decide()
+    return node
+
+
+@pytest.fixture
+async def other(holder):
+    return Node(2, holder.store.records)
+
+
+@pytest.mark.parametrize(
+    ("fault", "value"), [("read_delay", 1.2), ("write_delay", math.inf), ("loses_response", True)]
+)
+async def test_failing_holder_lets_lease_go(autojump_clock, holder, other, fault, value):
+    setattr(holder.store, fault, value)
+    await run(holder, other, seconds=100)
+    assert (holder.votes, other.votes) == (False, True)
+
+
+async def test_single_slow_rounds_keep_lease(autojump_clock, holder, other):
+    for _ in range(20):
+        holder.store.read_delay = 1.2
+        await run(holder, other, seconds=1)
+        assert not holder.votes
+        holder.store.read_delay = 0
+        await run(holder, other, seconds=1)
+        assert holder.votes
+
+
+async def test_holder_with_slow_writes_votes(autojump_clock, holder, other):
+    holder.store.write_delay = 3
+    await run(holder, other, seconds=100)
+    assert (holder.votes, other.votes) == (True, False)
+
+
+async def test_takeover_with_slow_writes(autojump_clock, other):
+    """The time that the new holder spends in the store counts towards `vote_life`."""
+    other.store.write_delay = 3
+    await run(other, seconds=52)
+    assert not other.votes
+    await run(other, seconds=10)
+    assert other.votes
+
+
+async def test_takeover_during_slow_write(autojump_clock, holder, other):
+    """The write succeeds, but the lease has moved by the time that it returns."""
+    holder.store.write_delay = 8
+    other.lease = Lease(other.store, silence=1)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(holder.decide)
+        await run(other, seconds=8)
+    assert holder.lease.reason == "the lease is held by node 2, which is not in this partition"
+
+
+async def test_lone_holder_recovers(autojump_clock, holder, other):
+    """If no node has taken over, the holder votes immediately, and later defends the lease again."""
+    holder.store.read_delay = 1.2
+    await run(holder, seconds=20)
+    holder.store.read_delay = 0
+    await holder.decide()
+    assert holder.votes
+    await run(holder, seconds=52)
+    await run(holder, other, seconds=100)
+    assert (holder.votes, other.votes) == (True, False)
+
+
+async def test_rejected_writes_keep_lease(autojump_clock, holder, other):
+    holder.store.is_full = True
+    await run(holder, seconds=20)
+    holder.store.is_full = False
+    await run(holder, other, seconds=100)
+    assert (holder.votes, other.votes) == (True, False)
+
+
+async def test_restarted_holder_keeps_lease(autojump_clock, holder, other):
+    await run(holder, other, seconds=20)
+    holder.lease = Lease(holder.store)
+    await run(holder, other, seconds=100)
+    assert (holder.votes, other.votes) == (True, False)
+
+
+async def test_hung_store_is_logged_once(autojump_clock, caplog):
+    lease = Lease(Store({}, read_delay=math.inf))
+    sender, ballots = trio.open_memory_channel(math.inf)
+    async with (
+        simulated_cluster(2, device=DeviceConfig()) as cluster,
+        trio.open_nursery() as nursery,
+    ):
+        options = {"address": cluster.address(1), "report": sender.send_nowait}
+        await nursery.start(partial(run_qdevice, "disk", lease, **options))
+        for _ in range(3):
+            assert (await ballots.receive()).vote is None
+        nursery.cancel_scope.cancel()
+    [warning] = [record for record in caplog.records if record.levelno == logging.WARNING]
+    assert warning.message.endswith("the decision took too long: the lease store is not responding")

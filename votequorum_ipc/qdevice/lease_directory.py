@@ -1,0 +1,193 @@
+"""Stores the records of a `Lease` as files in a shared directory.
+
+On NFS without caching, each system call costs a round trip or more, and so does each component of a path.
+This module therefore uses file descriptors instead of file objects, which make calls of their own.
+"""
+
+from __future__ import annotations
+
+import concurrent.futures
+import contextlib
+import errno
+import fcntl
+import os
+import re
+import secrets
+import threading
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from pathlib import Path
+from typing import Any, Final, TypeVar
+
+from .._runtime.backend import sleep
+from ..retry import Backoff
+
+T = TypeVar("T")
+
+# The initial and maximum delays between checks on the thread that accesses the file system, in seconds.
+_INITIAL_POLL_DELAY: Final = 0.001
+_MAX_POLL_DELAY: Final = 0.1
+
+_FILE_NAME: Final = re.compile(r"lease\.(?P<number>\d{1,18})(?P<temporary>\.\w+)?")
+
+_READ_SIZE: Final = 4096
+
+
+class LeaseDirectory:
+    """A `LeaseStore` that keeps records in a shared directory, as files `lease.1`, `lease.2` and so on.
+
+    The directory must already exist, below the file system's mount point. The mount point itself also exists
+    while nothing is mounted, so a node could take a lease of its own there.
+
+    Writes must be visible to other nodes immediately. For NFS, use the mount options `noac,lookupcache=none`.
+    Avoid NFS 4.0, where the crash of one node blocks the others for about 100 seconds. The file system must
+    not depend on the quorum of this cluster, which rules out GFS2 and OCFS2.
+
+    Each operation runs in a worker thread, so that a hung file system does not block the event loop.
+    """
+
+    def __init__(self, directory: str | os.PathLike[str]) -> None:
+        self._directory = Path(directory)
+        self._thread = threading.Thread()
+        self._result: concurrent.futures.Future[Any] = concurrent.futures.Future()
+
+    async def read(self) -> tuple[int, bytes] | None:
+        """See `LeaseStore.read`."""
+        return await self._run_in_thread(self._read)
+
+    async def write(self, number: int, record: bytes) -> bool:
+        """See `LeaseStore.write`."""
+        return await self._run_in_thread(partial(self._write, number, record))
+
+    async def _run_in_thread(self, function: Callable[[], T]) -> T:
+        """Call a function in a new thread.
+
+        If we are cancelled, the thread keeps running, and the next call waits for it to finish. A hung file
+        system therefore ties up only one thread.
+        """
+        result: concurrent.futures.Future[T] = concurrent.futures.Future()
+
+        def run() -> None:
+            try:
+                result.set_result(function())
+            except Exception as error:
+                result.set_exception(error)
+
+        await self._wait_for_thread()
+        self._result = result
+        self._thread = threading.Thread(target=run, daemon=True)
+        self._thread.start()
+        # Sleep even if the thread has finished already, so that its speed doesn't affect a mock clock.
+        await sleep(Backoff(_INITIAL_POLL_DELAY).pause())
+        await self._wait_for_thread()
+        return result.result()
+
+    async def _wait_for_thread(self) -> None:
+        backoff = Backoff(_INITIAL_POLL_DELAY, _MAX_POLL_DELAY)
+        # A thread stays alive for a moment after its work. In a forked child, it is dead without a result.
+        while self._thread.is_alive() and not self._result.done():
+            await sleep(backoff.pause())
+
+    def _read(self) -> tuple[int, bytes] | None:
+        newest = _newest_number(self._list())
+        while newest is not None:
+            try:
+                return newest, _read_file(self._directory / f"lease.{newest}")
+            except FileNotFoundError:
+                # Normally, a writer has removed this record since we listed the directory. If the record is
+                # still listed, as a dangling symlink would be, retrying won't help.
+                missing = newest
+                newest = _newest_number(self._list())
+                if newest == missing:
+                    raise
+            except OSError as error:
+                raise self._directory_error(error) from error
+        return None
+
+    def _write(self, number: int, record: bytes) -> bool:
+        dir_fd = os.open(self._directory, os.O_PATH | os.O_DIRECTORY)
+        try:
+            return self._add_record(number, record, dir_fd)
+        except OSError as error:
+            raise self._directory_error(error) from error
+        finally:
+            os.close(dir_fd)
+
+    def _add_record(self, number: int, record: bytes, dir_fd: int) -> bool:
+        # link(2) is atomic and fails if the target exists, so if two nodes try to create the same lease file,
+        # only one of them succeeds.
+        name = f"lease.{number}"
+        temporary = f"{name}.{secrets.token_hex(8)}"
+        try:
+            _write_file(temporary, record, dir_fd)
+            os.link(temporary, name, src_dir_fd=dir_fd, dst_dir_fd=dir_fd)
+        except FileExistsError:
+            return False
+        finally:
+            _remove(temporary, dir_fd)
+
+        files = self._list()
+        newest = _newest_number(files)
+        if newest is not None and newest > number:
+            # We lost the race after all. A record with this number did exist, and we were able to create the
+            # file only because that record had already been cleaned up.
+            _remove(name, dir_fd)
+            return False
+        for file in files:  # This includes temporary files left by killed writers.
+            if int(file["number"]) < number - 1:
+                _remove(file.string, dir_fd)
+        return True
+
+    def _list(self) -> list[re.Match[str]]:
+        """Return the parsed names of all records and temporary files."""
+        matches = [_FILE_NAME.fullmatch(path.name) for path in self._directory.iterdir()]
+        return [match for match in matches if match]
+
+    def _directory_error(self, error: OSError) -> OSError:
+        """Name the directory in an error. File names keep changing, so each error would be logged as new."""
+        return OSError(error.errno, error.strerror, str(self._directory))
+
+
+def _newest_number(files: Iterable[re.Match[str]]) -> int | None:
+    return max((int(file["number"]) for file in files if not file["temporary"]), default=None)
+
+
+def _read_file(path: Path) -> bytes:
+    data = b""
+    with _open_without_delegation(path, os.O_RDONLY) as fd:
+        while chunk := os.read(fd, _READ_SIZE):
+            data += chunk
+    return data
+
+
+def _write_file(name: str, data: bytes, dir_fd: int) -> None:
+    # O_EXCL would fail on the second attempt to open, because Linux creates a file before rejecting O_DIRECT.
+    with _open_without_delegation(name, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, dir_fd) as fd:
+        while data:
+            written = os.write(fd, data)
+            data = data[written:]
+        os.fsync(fd)
+
+
+def _remove(name: str, dir_fd: int) -> None:
+    with contextlib.suppress(FileNotFoundError):
+        os.unlink(name, dir_fd=dir_fd)
+
+
+@contextlib.contextmanager
+def _open_without_delegation(path: Path | str, flags: int, dir_fd: int | None = None) -> Iterator[int]:
+    """Open a file with O_DIRECT if possible, which makes Linux decline a delegation on NFS 4.1 and later.
+
+    If a node dies with a delegation, removing the file blocks until the server revokes it, about 100 s later.
+    """
+    try:
+        fd = os.open(path, flags | os.O_DIRECT, 0o666, dir_fd=dir_fd)
+    except OSError as error:
+        if error.errno != errno.EINVAL:
+            raise
+        fd = os.open(path, flags, 0o666, dir_fd=dir_fd)
+    try:
+        fcntl.fcntl(fd, fcntl.F_SETFL, flags)  # Clear O_DIRECT, because it may require aligned I/O.
+        yield fd
+    finally:
+        os.close(fd)
