@@ -219,6 +219,15 @@ CELLS = (
         note="The tests set up, stop and kill the units of the Debian package, and reboot the machine.",
         packages=SYSTEMD_PACKAGES,
     ),
+    Cell(
+        "nfs",
+        "Debian 13, NFS",
+        Mode.SYSTEMD,
+        ("tools/compat/nfs_checks.py",),
+        "trixie",
+        note="Two nodes share a `Lease` on Linux's NFS server, and one crashes, with or without the lease.",
+        packages=(*SYSTEMD_PACKAGES, "nfs-kernel-server"),
+    ),
 )
 
 

@@ -1,7 +1,7 @@
 """An emulated Debian machine that runs systemd, with our Debian packages installed.
 
-The machine boots from a disk image, and has no network. Its changes survive a reboot, but are discarded when
-qemu exits. The first serial port is the console. The second one accepts shell scripts from `Guest`.
+The machine boots from a disk image, and has no network by default. Its changes survive a reboot, but are
+discarded when qemu exits. The first serial port is the console. The second accepts scripts from `Guest`.
 
 To explore the image of the last `make compat CELLS=systemd` in a root shell, run this module. Ctrl-A X quits.
 """
@@ -128,14 +128,17 @@ class Guest:
 
 
 @contextlib.contextmanager
-def boot(image: Path) -> Iterator[Guest]:
-    """Run the machine during the block. Its journal goes to console.log in the directory `image`."""
+def boot(
+    image: Path, qemu_options: Sequence[str] = (), log: str = "console.log", target: str = "default.target"
+) -> Iterator[Guest]:
+    """Run the machine during the block, then cut its power. Its journal goes to the file `log` in `image`."""
     kernel_arguments = [
+        f"systemd.unit={target}",
         "systemd.wants=agent.service",
         "systemd.journald.forward_to_console=1",
     ]
     command = _qemu_command(image, *kernel_arguments)
-    command += ["-serial", f"file:{image / 'console.log'}", "-serial", "stdio"]
+    command += ["-serial", f"file:{image / log}", "-serial", "stdio", *qemu_options]
     command = ["setpriv", "--pdeathsig", "KILL", *command]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as qemu:
         try:
