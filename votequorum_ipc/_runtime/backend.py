@@ -18,7 +18,7 @@ from .asyncio_backend import AsyncioBackend
 from .backend_protocol import Backend, Scope
 from .forking import call_in_child
 from .run_lock import RunLock
-from .trio_backend import TrioBackend, random_clock_offset
+from .trio_backend import TrioBackend, has_default_clock, random_clock_offset
 
 NO_LOOP: Final = (
     "no event loop is running: await this under trio.run() or asyncio.run(), or use the synchronous API in "
@@ -163,6 +163,11 @@ def clock_offset() -> float:
     if can_wait() and current().name == "trio":
         return random_clock_offset()
     return 0.0
+
+
+def has_virtual_clock() -> bool:
+    """Return whether the program has replaced trio's clock, for example with a `MockClock`."""
+    return current().name == "trio" and not has_default_clock()
 
 
 async def sleep(seconds: float) -> None:

@@ -20,13 +20,18 @@ else:
     trio = BorrowedModule("trio")
 
 
+def has_default_clock() -> bool:
+    """Return whether trio runs with its default clock, whose class is not public."""
+    clock_type = type(trio.lowlevel.current_clock())
+    return clock_type.__module__.startswith("trio.") and clock_type.__name__ != "MockClock"
+
+
 def random_clock_offset() -> float:
-    """Return the offset of trio's default clock, whose class is not public, or 0 for any other clock."""
+    """Return the offset of trio's default clock, or 0 for any other clock."""
     offset = _offset_of_run().get(None)
     if offset is None:
         offset = 0.0
-        clock_type = type(trio.lowlevel.current_clock())
-        if clock_type.__module__.startswith("trio.") and clock_type.__name__ != "MockClock":
+        if has_default_clock():
             # A program's tests may have frozen `time.monotonic`.
             offset = trio.current_time() - time.clock_gettime(time.CLOCK_MONOTONIC)
         _offset_of_run().set(offset)

@@ -1,9 +1,9 @@
 """The shared-memory transport: one ring each for requests, responses and events.
 
 The client sends a notification byte on the setup socket for each request, and the server sends one for each
-event. The server sends no byte for a response. However, after responding, it reads the notification byte that
-the client sent with the request. That frees space in the client's socket buffer and triggers an EPOLLOUT
-event.
+event. The server sends no byte for a response. However, once its handler has returned, it reads the
+notification byte that the client sent with the request. That frees space in the client's socket buffer and
+triggers an EPOLLOUT event. A handler can respond long before it returns, so we also poll.
 
 If we wake up and find no response, either the server has not read the byte yet, or corosync has deferred the
 response. To distinguish the two cases, we check how much unread data is left in the socket.
@@ -35,6 +35,7 @@ class ShmTransport(Transport):
     """A transport that passes messages through three ring buffers in shared memory."""
 
     name = "shm"
+    has_silent_responses = True
     # After taking a request from the ring, the server blocks until it receives that request's notification
     # byte, so sending the byte must never fail. Linux's default socket buffer holds 277 one-byte messages.
     max_unanswered = 128

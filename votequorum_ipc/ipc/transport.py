@@ -56,6 +56,8 @@ class Transport(Protocol):
     """The size of the largest request that can be sent, in bytes."""
     max_unanswered: int
     """Maximum number of requests in flight."""
+    has_silent_responses: bool = False
+    """Whether a response can arrive without immediately triggering an epoll event."""
     event_socket: socket.socket
     """The socket that is readable while an event is pending."""
     request_socket: socket.socket
@@ -116,7 +118,7 @@ class Transport(Protocol):
         return False
 
     def needs_polling(self) -> bool:
-        """Return whether the next response will arrive without triggering an epoll event."""
+        """Return whether no epoll event will ever follow the next response."""
         return False
 
     def hang_up(self) -> None:

@@ -26,6 +26,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Final
 
+from .._runtime.backend import has_virtual_clock
 from .._runtime.backend_protocol import Backend, Edges
 from ..errors import error_from_errno
 from .exchange import CallbackWaiter, Exchange, PendingCall, Waiter
@@ -36,6 +37,9 @@ from .transport import EDGES
 # seconds, and doubles until it reaches _MAX_DELAY.
 _MIN_DELAY: Final = 0.0005
 _MAX_DELAY: Final = 0.02
+
+_BUSY_SERVER_DELAY: Final = 0.1
+"""Seconds between polls while the server has yet to read the notification byte of an unanswered request."""
 
 _SPIN_ITERATIONS: Final = 30
 _MAX_FAILED_SPINS: Final = 3
@@ -59,6 +63,10 @@ class Waiting:
         self._backend = backend
         self._edges = edges
         self._delay = _MIN_DELAY
+        self._busy_server_delay: float | None = None
+        # In virtual time, a test that skips a long hang of the simulator would have to stop at every poll.
+        if resources.transport.has_silent_responses and not has_virtual_clock():
+            self._busy_server_delay = _BUSY_SERVER_DELAY
         self._calls_since_successful_spin = 0
 
     def start(self, call: PendingCall) -> None:
@@ -66,13 +74,24 @@ class Waiting:
         if self._waiter_count or not self.exchange.send_immediately(call):
             self.exchange.queue([call])
             if self._io_task_is_asleep:
-                self.exchange.send()
+                self._send_for_sleeping_io_task()
 
     def send(self, calls: Iterable[PendingCall] = ()) -> None:
         """Queue `calls`. Then send all queued requests, unless the I/O task is about to send them."""
         self.exchange.queue(calls)
-        if self.io_task is None or self._io_task_is_asleep:
+        if self.io_task is None:
             self.exchange.send()
+        elif self._io_task_is_asleep:
+            self._send_for_sleeping_io_task()
+
+    def _send_for_sleeping_io_task(self) -> None:
+        """Send the queued requests, and wake the I/O task if it has to start polling for a response."""
+        was_expecting_response = self.exchange.expects_response()
+        self.exchange.send()
+        if self._busy_server_delay is None or was_expecting_response:
+            return
+        if self.exchange.expects_response():
+            self._edges.interrupt()
 
     async def wait(self, waiter: Waiter) -> None:
         """Wait until `waiter.ready` is true."""
@@ -169,7 +188,7 @@ class Waiting:
                 return
 
     async def _wait_for_edge(self) -> None:
-        """Wait until an epoll event arrives or it is time to poll for a deferred response.
+        """Wait until an epoll event arrives or it is time to poll for a response.
 
         Raises:
             NoMemory, NoSpace: No more file descriptors can be registered with epoll.
@@ -186,17 +205,18 @@ class Waiting:
             self._io_task_is_asleep = False
 
     def _next_poll_delay(self) -> float | None:
-        """Return the poll delay in seconds, or None if the next response will trigger an epoll event.
+        """Return the poll delay in seconds, or None if we only need to wait for an epoll event.
 
-        The event fires when the daemon reads a request's notification byte, which it normally does after
-        responding. If the daemon has read all the bytes and a response is still missing, no event will fire
-        when that response arrives, so we have to poll.
+        With shared memory, an event fires when the server reads a request's notification byte, which it does
+        after its handler has returned. Until then, we poll slowly: a handler may respond and keep running,
+        and Pacemaker's even waits for us to read the response. If the server has read all the bytes and a
+        response is still missing, no event will follow that response, so we poll quickly.
         """
         if not self.exchange.expects_response():
             self._delay = _MIN_DELAY
             return None
         if not self._resources.transport.needs_polling():
-            return None
+            return self._busy_server_delay
         delay = self._delay
         self._delay = min(delay * 2, _MAX_DELAY)
         return delay
