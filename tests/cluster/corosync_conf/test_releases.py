@@ -144,3 +144,20 @@ def test_logging_daemon_section_maps_to_correct_cmap_keys():
     """Options in a logging_daemon section named corosync are stored directly under logging."""
     keys = keys_in_3_1_10(conf(after="logging {\nlogging_daemon {\nname: corosync\ndebug: on\n}\n}\n"))
     assert [name for name in keys if name.startswith("logging.")] == ["logging.debug"]
+
+
+@pytest.mark.parametrize("cipher", ["aes-128-cbc", "aes-192-cbc", "aes-256-cbc"])
+def test_knet_cipher_name_requires_3_2(cipher: str) -> None:
+    content = conf(f"crypto_cipher: {cipher}", "crypto_hash: sha256", KEY)
+    assert refusal(content, "3.1.10") == "Invalid cipher type"
+    assert refusal(content, "3.2.0") == ""
+
+
+@pytest.mark.parametrize("cipher", ["aes-256-ctr", "AES-256-CBC"])
+def test_unlisted_cipher_is_rejected(cipher: str) -> None:
+    assert refusal(conf(f"crypto_cipher: {cipher}", KEY), "3.2.0") == "Invalid cipher type"
+
+
+def test_knet_cipher_name_has_no_effect() -> None:
+    content = conf("secauth: off", "crypto_cipher: aes-256-cbc", "crypto_hash: sha256", KEY)
+    assert refusal(content, "main") == "corosync is compiled to require enabled encryption"

@@ -17,8 +17,8 @@ from ..config import ConfigurationError
 from ..options import KEY_NAME
 from .hints import name_hint, value_hint
 from .lines import Closing, Opening, Setting, read_lines
-from .releases import FLAT_SECTIONS, REFERENCE, Release
-from .sections import KNOWN_KEYS, Choice
+from .releases import CIPHERS_FROM_KNET, FLAT_SECTIONS, REFERENCE, Release
+from .sections import CIPHER_ALIASES, KNOWN_KEYS, Choice
 
 NUMBER: Final = re.compile(r"[ \t\n\v\f\r]*([+-]?[0-9]+)", re.ASCII)
 """The syntax that strtoll accepts in base 10."""
@@ -264,6 +264,8 @@ def _convert(setting: Setting, name: str, release: Release) -> FileKey:
     """Convert a setting to the type that cmap stores under `name`, or raise `ConfigurationError`."""
     kind = _type_of(setting, release)
     if isinstance(kind, Choice):
+        if name == "totem.crypto_cipher" and release >= CIPHERS_FROM_KNET:
+            kind = kind._replace(values=kind.values + CIPHER_ALIASES)
         # Logging values are only validated after the whole file has been read.
         is_validated = release >= kind.since and not setting.section.startswith("logging")
         if is_validated and not kind.accepts(setting.value):

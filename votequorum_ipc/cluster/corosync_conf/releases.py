@@ -36,6 +36,9 @@ It keeps the keys of a subsection apart from those of the enclosing section, and
 ENCRYPTED: Final[Release] = MAIN
 """The first release that requires knet and encryption. The requirements can be disabled at build time."""
 
+CIPHERS_FROM_KNET: Final[Release] = MAIN
+"""The first release that accepts every cipher name that knet lists."""
+
 
 def release(text: str) -> Release:
     """Parse a version such as "3.1.9" or "main". Raises `ValueError` if it is invalid."""

@@ -57,6 +57,9 @@ KeyTypes = Mapping[str, ValueType | Choice]
 
 _YES_NO: Final = ("yes", "no")
 
+CIPHER_ALIASES: Final = ("aes-256-cbc", "aes-192-cbc", "aes-128-cbc")
+"""The additional cipher names of knet 1.35. It lists no additional hashes or models."""
+
 
 def _dscp_values() -> tuple[str, ...]:
     """Return the DSCP class names."""

@@ -24,6 +24,7 @@ from .hints import value_hint
 from .keys import FileKey, FileKeys, config_error, get_number, get_string, get_string_or
 from .nodes import NOT_DERIVED, Identification, ListedNode
 from .releases import ENCRYPTED, Release
+from .sections import CIPHER_ALIASES
 from .timers import check_timers
 
 _MAX_LINK: Final = 7
@@ -59,10 +60,11 @@ def crypto(entries: FileKeys, release: Release) -> tuple[str, str]:
     cipher, digest = "none", "none"
     if get_string_or(entries, "totem.secauth", default_secauth) == "on":
         cipher, digest = "aes256", "sha256"
-    return (
-        get_string_or(entries, "totem.crypto_cipher", cipher),
-        get_string_or(entries, "totem.crypto_hash", digest),
-    )
+    configured_cipher = get_string_or(entries, "totem.crypto_cipher", cipher)
+    # corosync's parser accepts the aliases, but `totem_get_crypto` ignores them.
+    if configured_cipher not in CIPHER_ALIASES:
+        cipher = configured_cipher
+    return cipher, get_string_or(entries, "totem.crypto_hash", digest)
 
 
 def check_totem(entries: FileKeys, nodes: Sequence[ListedNode], release: Release) -> None:
