@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import bz2
 import re
 import shutil
 import signal
 import subprocess
 import sys
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -46,15 +48,46 @@ def start_usbguard(host, tmp_path):
         leftovers.remove_files(server.pid)
 
 
-def test_pacemaker_example_matches_recorded_bytes():
-    """Recorded from cibadmin and pacemaker-based 2.1.5."""
+def pacemaker_example(version):
+    """Return the names that the program defines if this version of Pacemaker is installed."""
     names = {}
-    exec(PACEMAKER, names)
-    xml = '<cib_command t="cib" cib_op="register" cib_clientname="cibadmin" cib_callopt="4096"/>'
-    header = bytes.fromhex("0100000000000000 7e00000000000000 0000000000000000 5600000000000000")
-    request = header + bytes.fromhex("0002000001000000") + xml.encode() + b"\0"
-    assert names["COMMAND"].encode(id=1, flags=names["WANTS_RESPONSE"], xml=xml) == request
-    assert names["REPLY"].decode(request).xml == xml  # Both directions use the same header.
+    with mock.patch("subprocess.check_output", return_value=f"Pacemaker {version}\n"):
+        exec(PACEMAKER, names)
+    return names
+
+
+@pytest.mark.parametrize(
+    ("version", "fields"),
+    [
+        ("2.1.5", "5600000000000000 0002000001000000"),
+        ("3.0.0", "5600000000000000 0002000001000000"),
+        ("3.0.1", "5600000000020000 0100000000000000"),
+    ],
+)
+def test_pacemaker_header_depends_on_version(version, fields):
+    """The request for 2.1.5 was recorded from cibadmin."""
+    names = pacemaker_example(version)
+    xml = b'<cib_command t="cib" cib_op="register" cib_clientname="cibadmin" cib_callopt="4096"/>\0'
+    request = bytes.fromhex(f"0100000000000000 7e00000000000000 0000000000000000 {fields}") + xml
+    assert names["COMMAND"].encode(id=1, flags=names["WANTS_RESPONSE"], payload=xml) == request
+    assert names["REPLY"].decode(request).payload == xml  # Both directions use the same header.
+
+
+@pytest.mark.parametrize(
+    ("version", "parts"),
+    [
+        pytest.param("2.1.5", [(0x30000, b"<a>text</a>\0")], id="old"),
+        pytest.param("2.1.5", [(0x30001, bz2.compress(b"<a>text</a>\0"))], id="compressed"),
+        pytest.param("3.0.3", [(0x30000, b"<a>text</a>\0")], id="new"),
+        pytest.param("3.0.3", [(0xB0000, b"<a>te\0"), (0xB0000, b"xt\0"), (0x1B0000, b"</a>\0")], id="parts"),
+    ],
+)
+async def test_pacemaker_example_reads_whole_reply(version, parts):
+    """The flags were recorded from pacemaker-based."""
+    names = pacemaker_example(version)
+    events = [names["REPLY"].encode(id=2, flags=flags, payload=payload) for flags, payload in parts]
+    connection = mock.Mock(next_event=mock.AsyncMock(side_effect=events))
+    assert (await names["read_reply"](connection)).text == "text"
 
 
 def test_usbguard_example_decodes_recorded_event():

@@ -88,7 +88,8 @@ class Connection:
     ) -> bytes:
         """Send a request and return its response.
 
-        If the call is cancelled, the connection stays usable and the response is dropped when it arrives.
+        The server must send exactly one response. If the call is cancelled, the connection stays usable and
+        the response is dropped when it arrives.
 
         Args:
             message: The request.
