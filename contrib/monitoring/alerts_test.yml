@@ -245,3 +245,32 @@ tests:
             exp_annotations:
               summary: "one receives from two on link 0, but not vice versa"
               description: "The two ends of the link report different states."
+  - name: a stalled ring retransmits until the network is repaired
+    interval: 15s
+    input_series:
+      # One stuck message is retransmitted once per token rotation. This is the rate of a real three-node ring.
+      - {series: 'ha_cluster_corosync_retransmits_total{job="c", instance="a"}', values: '0+22x40 880x20'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: CorosyncRetransmitting}
+      - eval_time: 6m
+        alertname: CorosyncRetransmitting
+        exp_alerts: &retransmitting
+          - exp_labels: {severity: warning, job: c, instance: a}
+            exp_annotations:
+              summary: a keeps retransmitting messages
+              description: Another node is not receiving them, so programs that use cpg may be blocked despite quorum. Check the switch ports and interfaces of all nodes for dropped packets.
+      - {eval_time: 13m, alertname: CorosyncRetransmitting}
+  - name: a stalled ring with a token timeout of 30 seconds, scraped once a minute
+    interval: 1m
+    input_series:
+      - {series: 'ha_cluster_corosync_retransmits_total{job="c", instance="a"}', values: '0+10x10'}
+    alert_rule_test:
+      - {eval_time: 8m, alertname: CorosyncRetransmitting, exp_alerts: *retransmitting}
+  - name: occasional retransmits, a burst during a failover, and a restart
+    interval: 1m
+    input_series:
+      - {series: 'ha_cluster_corosync_retransmits_total{job="c", instance="occasional"}', values: '0+3x15'}
+      - {series: 'ha_cluster_corosync_retransmits_total{job="c", instance="burst"}', values: '0 0 5000 9000x12'}
+      - {series: 'ha_cluster_corosync_retransmits_total{job="c", instance="restart"}', values: '9000x3 _ 40x10'}
+    promql_expr_test:
+      - {eval_time: 15m, expr: 'count_over_time(ALERTS{alertstate="firing"}[15m])', exp_samples: []}

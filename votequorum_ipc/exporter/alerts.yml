@@ -166,6 +166,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} loses the token repeatedly"
           description: "There are more token losses than node failures. Packets are being lost, or corosync is not scheduled in time."
+      - alert: CorosyncRetransmitting
+        # One stuck message blocks all later ones, yet is only retransmitted about five times per token timeout.
+        # So the threshold is low, and the duration excludes bursts.
+        expr: rate(ha_cluster_corosync_retransmits_total[2m]) > 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps retransmitting messages"
+          description: "Another node is not receiving them, so programs that use cpg may be blocked despite quorum. Check the switch ports and interfaces of all nodes for dropped packets."
       - alert: CorosyncConfigurationDiffers
         expr: |
           count by (job) (
