@@ -90,7 +90,8 @@ class Waiting:
         self.exchange.send()
         if self._busy_server_delay is None or was_expecting_response:
             return
-        if self.exchange.expects_response():
+        # If the server has already read the request, an epoll event wakes the I/O task, which costs less.
+        if self.exchange.expects_response() and not self._resources.transport.server_has_read_requests():
             self._edges.interrupt()
 
     async def wait(self, waiter: Waiter) -> None:
