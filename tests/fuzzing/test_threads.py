@@ -17,7 +17,7 @@ import pytest
 import trio
 
 from votequorum_ipc import CsError, blocking, cluster_status, run_while_quorate
-from votequorum_ipc.fuzzing import check_application, virtual_loop
+from votequorum_ipc.fuzzing import check_application, threads, virtual_loop
 from votequorum_ipc.qdevice import Lease, run_qdevice
 from votequorum_ipc.strategies import Happening
 from votequorum_ipc.testing import DeviceConfig, configuration
@@ -277,6 +277,7 @@ async def abandon_trio_thread(function):
 def short_limits(monkeypatch):
     monkeypatch.setattr(virtual_loop, "_MAX_BACKGROUND_TIME", 0)
     monkeypatch.setattr(virtual_loop, "_MAX_THREAD_TIME", 0.5)
+    monkeypatch.setattr(threads, "_endless_jobs", set())
 
 
 @pytest.mark.usefixtures("short_limits")
@@ -306,6 +307,42 @@ def test_unawaited_jobs_warn_once(start, stop):
 
 
 @pytest.mark.usefixtures("short_limits")
+@pytest.mark.parametrize("start", [start_pool_thread, start_timer, abandon_trio_thread])
+def test_endless_job_delays_only_first_run(start, stop, monkeypatch):
+    async def work(address, state):
+        await start(functools.partial(stop.wait, 30))
+
+    with pytest.warns(RuntimeWarning, match="timers or pool jobs"):
+        check(work)
+    monkeypatch.setattr(virtual_loop, "_MAX_THREAD_TIME", math.inf)
+    with pytest.warns(RuntimeWarning, match="timers or pool jobs"):
+        check(work)
+
+
+@pytest.mark.usefixtures("short_limits")
+def test_clock_waits_beside_known_heartbeat(monkeypatch, request):
+    finished_at = []
+
+    async def beat(address, state):
+        timer = threading.Timer(30, int)
+        request.addfinalizer(timer.cancel)
+        timer.start()
+
+    async def measure(address, state):
+        await beat(address, state)
+        await wait_for_timer()
+        finished_at.append(trio.current_time())
+
+    with pytest.warns(RuntimeWarning):
+        check(beat)
+    monkeypatch.setattr(virtual_loop, "_MAX_THREAD_TIME", math.inf)
+    monkeypatch.setattr(virtual_loop, "_MAX_ENDLESS_JOB_TIME", 0)
+    with pytest.warns(RuntimeWarning):
+        check(measure)
+    assert finished_at == [0]
+
+
+@pytest.mark.usefixtures("short_limits")
 def test_polling_for_stuck_job_warns(stop):
     async def work(address, state):
         pool = concurrent.futures.ThreadPoolExecutor(thread_name_prefix="stuck")
@@ -313,7 +350,7 @@ def test_polling_for_stuck_job_warns(stop):
         pool.shutdown(wait=False)
         await poll(job.done)
 
-    with pytest.warns(RuntimeWarning, match=r"'stuck_0'.*can pass"):
+    with pytest.warns(RuntimeWarning, match=r"'stuck'.*can pass"):
         check(work)
 
 

@@ -20,6 +20,7 @@ import itertools
 import sys
 import threading
 import time
+from collections.abc import Hashable
 from pathlib import Path
 from types import FrameType
 from typing import Final, NamedTuple
@@ -55,6 +56,9 @@ _EXECUTOR_LOOP: Final = ("concurrent.futures.thread", "_worker")
 
 _Stack = list[FrameType]
 """The frames of a thread, from the outermost to the innermost."""
+
+_endless_jobs: Final[set[Hashable]] = set()
+"""The signatures of the detached jobs that any run has given up on. A test has hundreds of similar runs."""
 
 
 class _Activity(NamedTuple):
@@ -123,14 +127,22 @@ class ThreadMonitor(trio.abc.Instrument):
             if not isinstance(thread, threading.Timer) and not _is_worker(stack):
                 self._ignore(thread, stack)
 
+    def are_jobs_endless(self) -> bool:
+        """Return whether all working threads run jobs like those that an earlier run has given up on."""
+        signatures = {_signature(thread, stack) for thread, stack in self.working().items()}
+        return bool(signatures) and signatures <= _endless_jobs
+
     def ignore_detached(self) -> list[threading.Thread]:
         """Return the threads that are working on detached jobs. If there are any, stop watching such jobs.
 
         This includes later jobs, because a heartbeat may start a new one for each beat.
         """
-        threads = [thread for thread, stack in self.working().items() if _is_detached(thread, stack)]
-        if threads:
-            self._ignores_detached = True
+        threads = []
+        for thread, stack in self.working().items():
+            if _is_detached(thread, stack):
+                threads.append(thread)
+                _endless_jobs.add(_signature(thread, stack))
+                self._ignores_detached = True
         return threads
 
     def _ignore(self, thread: threading.Thread, stack: _Stack) -> None:
@@ -203,6 +215,15 @@ def _is_detached(thread: threading.Thread, stack: _Stack) -> bool:
             # trio clears this variable when the task abandons the thread.
             return frame.f_locals.get("task_register") == [None]
     return isinstance(thread, threading.Timer)
+
+
+def _signature(thread: threading.Thread, stack: _Stack) -> Hashable:
+    """Identify a job across runs, by the functions that it is in."""
+    functions = [_function(frame) for frame in stack]
+    if isinstance(thread, threading.Timer):
+        # All pending timers have the same stack.
+        return getattr(thread.function, "__qualname__", None), *functions
+    return tuple(functions)
 
 
 def _job(stack: _Stack) -> FrameType | None:

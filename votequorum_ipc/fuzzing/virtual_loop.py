@@ -29,6 +29,9 @@ _CHECK_INTERVAL: Final = 500
 _MAX_THREAD_TIME: Final = 10
 """For how many real seconds threads may keep the clock from moving."""
 
+_MAX_ENDLESS_JOB_TIME: Final = 0.1
+"""The same limit for the jobs that have exceeded `_MAX_THREAD_TIME` in an earlier run."""
+
 _MAX_BACKGROUND_TIME: Final = 6
 """If no task has run for this many real seconds, we assume that no task waits for the remaining threads."""
 
@@ -141,10 +144,13 @@ class VirtualLoop(trio.abc.Instrument):
             # A thread that uses a client or `trio.from_thread` wakes tasks, so it isn't in the background.
             if time.perf_counter() - quiet_since > _MAX_BACKGROUND_TIME:
                 self._threads.ignore_background()
-            if time.perf_counter() - started > _MAX_THREAD_TIME:
+            waited = time.perf_counter() - started
+            if waited > _MAX_THREAD_TIME:
                 if not self._skip_detached_jobs():
                     self._give_up_on_threads()
                 started = time.perf_counter()
+            elif waited > _MAX_ENDLESS_JOB_TIME and self._threads.are_jobs_endless():
+                self._skip_detached_jobs()
             if while_threads_work is not None:
                 while_threads_work()
             self._have_tasks_run = False
@@ -176,11 +182,12 @@ class VirtualLoop(trio.abc.Instrument):
         threads = self._threads.ignore_detached()
         if not threads:
             return False
-        names = ", ".join(repr(thread.name) for thread in threads)
+        # Without the threads' serial numbers, Python and pytest merge the warnings of a test's many runs.
+        names = ", ".join(sorted({repr(thread.name.rstrip("0123456789-_ ")) for thread in threads}))
         warnings.warn(
-            f"virtual time has waited {_MAX_THREAD_TIME} s for timers or pool jobs ({names}), and ignores "
-            "them for the rest of this run. A faulty application that depends on them can pass; replace them "
-            "with trio tasks or fakes",
+            "virtual time has stopped waiting for timers or pool jobs in this run, because some keep "
+            f"working ({names}). A faulty application that depends on them can pass; replace them with trio "
+            "tasks or fakes",
             RuntimeWarning,
             stacklevel=1,
         )
