@@ -161,3 +161,11 @@ def test_unlisted_cipher_is_rejected(cipher: str) -> None:
 def test_knet_cipher_name_has_no_effect() -> None:
     content = conf("secauth: off", "crypto_cipher: aes-256-cbc", "crypto_hash: sha256", KEY)
     assert refusal(content, "main") == "corosync is compiled to require enabled encryption"
+
+
+@pytest.mark.parametrize("bits", [128, 192, 256])
+def test_ignored_cipher_name_warns(bits: int) -> None:
+    [warning] = parse_corosync_conf(conf(f"crypto_cipher: aes-{bits}-cbc", KEY), MAIN).warnings
+    assert warning.startswith(f"line 3: corosync ignores the cipher name aes-{bits}-cbc")
+    assert warning.endswith(f"use aes{bits}")
+    assert not parse_corosync_conf(conf(f"crypto_cipher: aes{bits}", KEY), MAIN).warnings

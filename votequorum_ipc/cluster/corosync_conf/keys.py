@@ -265,7 +265,7 @@ def _convert(setting: Setting, name: str, release: Release) -> FileKey:
     kind = _type_of(setting, release)
     if isinstance(kind, Choice):
         if name == "totem.crypto_cipher" and release >= CIPHERS_FROM_KNET:
-            kind = kind._replace(values=kind.values + CIPHER_ALIASES)
+            kind = kind._replace(values=(*kind.values, *CIPHER_ALIASES))
         # Logging values are only validated after the whole file has been read.
         is_validated = release >= kind.since and not setting.section.startswith("logging")
         if is_validated and not kind.accepts(setting.value):

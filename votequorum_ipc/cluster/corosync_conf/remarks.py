@@ -17,7 +17,7 @@ from .keys import FileKeys, ParsedFile, get_number, get_string, get_string_or
 from .lines import Opening, Setting
 from .nodes import ListedNode
 from .releases import STRICT_PING_TIMERS
-from .sections import KNOWN_KEYS, first_release, is_known, is_section
+from .sections import CIPHER_ALIASES, KNOWN_KEYS, first_release, is_known, is_section
 from .timers import link_timeout
 from .totem import crypto
 
@@ -58,6 +58,7 @@ def file_mistakes(
     yield from _ignored_key_warnings(parsed)
     yield from _nodelist_warnings(parsed)
     yield from _value_warnings(parsed)
+    yield from _cipher_warnings(parsed.entries)
     yield from map(_mistake_without_line, quorum_warnings(parsed.entries, cluster))
     yield from _startup_warnings(nodes)
     yield from map(_mistake_without_line, _node_warnings(nodes))
@@ -165,6 +166,16 @@ def _value_warnings(parsed: ParsedFile) -> Iterator[Mistake]:
             continue
         if is_known(setting.section, setting.key):
             yield _mistake_on_line(setting.line, value_hint(setting.value))
+
+
+def _cipher_warnings(entries: FileKeys) -> Iterator[Mistake]:
+    cipher = get_string_or(entries, "totem.crypto_cipher", "")
+    if cipher in CIPHER_ALIASES:
+        yield _mistake_on_line(
+            entries["totem.crypto_cipher"].line,
+            f"corosync ignores the cipher name {cipher} and uses its default, which in some builds is no "
+            f"encryption; use {CIPHER_ALIASES[cipher]}",
+        )
 
 
 def _nodelist_warnings(parsed: ParsedFile) -> Iterator[Mistake]:

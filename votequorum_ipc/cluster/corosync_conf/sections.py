@@ -57,8 +57,8 @@ KeyTypes = Mapping[str, ValueType | Choice]
 
 _YES_NO: Final = ("yes", "no")
 
-CIPHER_ALIASES: Final = ("aes-256-cbc", "aes-192-cbc", "aes-128-cbc")
-"""The additional cipher names of knet 1.35. It lists no additional hashes or models."""
+CIPHER_ALIASES: Final = {"aes-256-cbc": "aes256", "aes-192-cbc": "aes192", "aes-128-cbc": "aes128"}
+"""Maps the additional cipher names of knet 1.35 to corosync's names. Hashes and models have no aliases."""
 
 
 def _dscp_values() -> tuple[str, ...]:
