@@ -6,6 +6,7 @@ import math
 import secrets
 import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import trio
@@ -15,6 +16,7 @@ from harness.backends import TASKS, all_backends, fail_after, settled, task_grou
 from harness.waiting import DEADLINE, eventually
 from tests.ipc.server_thread import IMMEDIATE, DeferringService, number_in, request, serving_in_thread
 from votequorum_ipc import Votequorum
+from votequorum_ipc._runtime.blocking_backend import RunLock, run_blocking
 from votequorum_ipc.daemon import ServerConnection
 from votequorum_ipc.ipc import Connection, connect
 from votequorum_ipc.testing import simulated_cluster
@@ -69,6 +71,20 @@ async def test_response_while_task_awaits_events(service: BusyService, is_batch:
                 response = await connection.request(request(IMMEDIATE, 7))
         assert number_in(response) == 7
         group.cancel()
+
+
+def test_response_while_thread_awaits_events(service: BusyService) -> None:
+    lock = RunLock()
+    connection = run_blocking(service.connect(), DEADLINE, lock)
+    with ThreadPoolExecutor(1) as pool:
+        try:
+            waiter = pool.submit(run_blocking, connection.wait_for_news(), None, lock)
+            eventually(lambda: connection._waiting._io_task_is_asleep)
+            response = run_blocking(connection.request(request(IMMEDIATE, 7)), DEADLINE, lock)
+        finally:
+            run_blocking(connection.aclose(), None, lock)
+        waiter.result()
+    assert number_in(response) == 7
 
 
 async def test_polling_stops_after_response(service: BusyService) -> None:
