@@ -258,7 +258,7 @@ tests:
           - exp_labels: {severity: warning, job: c, instance: a}
             exp_annotations:
               summary: a keeps retransmitting messages
-              description: Another node is not receiving them, so programs that use cpg may be blocked despite quorum. Check the switch ports and interfaces of all nodes for dropped packets.
+              description: Messages to another node are being lost, so programs that use cpg may be slow or blocked despite quorum. Check the switch ports and interfaces of all nodes for dropped packets.
       - {eval_time: 13m, alertname: CorosyncRetransmitting}
   - name: a stalled ring with a token timeout of 30 seconds, scraped once a minute
     interval: 1m

@@ -174,7 +174,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} keeps retransmitting messages"
-          description: "Another node is not receiving them, so programs that use cpg may be blocked despite quorum. Check the switch ports and interfaces of all nodes for dropped packets."
+          description: "Messages to another node are being lost, so programs that use cpg may be slow or blocked despite quorum. Check the switch ports and interfaces of all nodes for dropped packets."
       - alert: CorosyncConfigurationDiffers
         expr: |
           count by (job) (
