@@ -132,11 +132,31 @@ async def test_takeover_during_slow_write(autojump_clock, holder, other):
     assert holder.lease.reason == "the lease is held by node 2, which is not in this partition"
 
 
-async def test_lone_holder_recovers(autojump_clock, holder, other):
+async def test_recovered_holder_keeps_lease(autojump_clock, holder, other):
+    """The store is slow for all nodes, and recovers after the holder has stopped renewing."""
+    holder.store.read_delay = other.store.read_delay = 1.2
+    await run(holder, other, seconds=14)
+    holder.store.read_delay = other.store.read_delay = 0
+    await run(holder, other, seconds=100)
+    assert (holder.votes, other.votes) == (True, False)
+
+
+async def test_slow_reads_during_takeover(autojump_clock, other):
+    """Only a renewal updates the lease's age, so the survivor must resume renewing."""
+    await run(other, seconds=30)
+    other.store.read_delay = 1.2
+    await run(other, seconds=14)
+    other.store.read_delay = 0
+    await run(other, seconds=14)
+    assert other.votes
+
+
+@pytest.mark.parametrize(("fault", "value"), [("read_delay", 1.2), ("loses_response", True)])
+async def test_lone_holder_recovers(autojump_clock, holder, other, fault, value):
     """If no node has taken over, the holder votes immediately, and later defends the lease again."""
-    holder.store.read_delay = 1.2
+    setattr(holder.store, fault, value)
     await run(holder, seconds=20)
-    holder.store.read_delay = 0
+    setattr(holder.store, fault, 0)
     await holder.decide()
     assert holder.votes
     await run(holder, seconds=52)

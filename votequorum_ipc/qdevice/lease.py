@@ -93,7 +93,8 @@ class Lease:
 
     A node only votes if it can read the store within one second. If the holder renews the lease five times in
     a row, but each call then fails or is cancelled, it stops renewing for `silence + vote_life` seconds so
-    that another node can take over.
+    that another node can take over. While reads are slow, it postpones the fifth renewal in the same way, but
+    resumes as soon as a read is fast.
 
     A partition that would have at most half of all configured votes with the device gets neither the lease
     nor the vote, unless the device has `master_wins` or an operator has lowered the expected votes. Some
@@ -157,19 +158,22 @@ class Lease:
             self._last_useful_number = next_record.number
         return self._may_vote(record, view)
 
-    def _next_record(self, record: _Record | None, view: View, now: float) -> _Record | None:
+    def _next_record(self, record: _Record | None, view: View, read_at: float) -> _Record | None:
         """Return the record that renews or acquires the lease, or None if this node must not write."""
         node_id = view.node_id
         if record is None:
             return _Record(number=1, holder=node_id, since=1, age=0.0)
         number = record.number + 1
-        elapsed = now - self._latest_seen_at
+        elapsed = read_at - self._latest_seen_at
         if record.holder == node_id:
-            wasted_renewals = record.number - self._last_useful_number
+            renewals_left = _MAX_WASTED_RENEWALS - (record.number - self._last_useful_number)
+            if steady_time() - read_at > MAX_VOTE_AGE:
+                # The read was slow. Save the last renewal, so that we can resume if the store recovers.
+                renewals_left -= 1
             # Other nodes need `silence` and two polling intervals to take over. `vote_life` covers those.
-            if wasted_renewals >= _MAX_WASTED_RENEWALS and elapsed < self._silence + view.vote_life:
+            if renewals_left <= 0 and elapsed < self._silence + view.vote_life:
                 return None
-            return _Record(number, holder=node_id, since=record.since, age=now - self._acquired_at)
+            return _Record(number, holder=node_id, since=record.since, age=read_at - self._acquired_at)
         if elapsed > self._silence:
             return _Record(number, holder=node_id, since=number, age=0.0)
         return None
