@@ -30,7 +30,7 @@ PAGES: Final = sorted(
 FENCE: Final = re.compile(r"^```(\w+)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 
 NOT_CHECKED: Final = {
-    **dict.fromkeys(("apt", "cp", "crm_attribute", "pipx", "systemctl"), "it changes the machine"),
+    **dict.fromkeys(("apt", "cp", "crm_attribute", "install", "pipx", "systemctl"), "it changes the machine"),
     **dict.fromkeys(("podman",), "a container engine needs an image from a registry"),
     **dict.fromkeys(("curl", "gunicorn", "jq", "prometheus", "uvicorn"), "it may not be installed"),
     **dict.fromkeys(("scp", "ssh"), "it needs another machine"),
