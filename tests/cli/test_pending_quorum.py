@@ -68,7 +68,7 @@ def test_commands_report_that_nodes_are_synchronizing(
     """If two of three nodes cannot reach each other, every command reports that promptly."""
     # Usually node 1 keeps forming rings with node 2, and votequorum never finishes deciding. Sometimes node 1
     # ends up in a ring of its own instead, and stays inquorate. If that happens, we need a new cluster.
-    for _ in range(5):
+    for _ in range(15):
         cluster = start_cluster(Config(nodes=(Node(1), Node(2), Node(3)), knet=True))
         block_traffic(cluster, 1, 3)
         results = results_while_undecided(cluster)
