@@ -281,11 +281,12 @@ async def test_restart_after_outside_expires_timeout(cluster):
     """Another task causes the `cancel`, but the function makes the matching `uncancel`."""
 
     async def work():
-        await time_out()
         with pytest.raises(TimeoutError):  # noqa: PT012
             async with asyncio.timeout(None) as timeout:
                 call_from_outside(timeout.reschedule, 0)
                 await wait_forever()
+        # This must come second. On Python 3.11.2, it makes later timeouts raise `CancelledError`.
+        await time_out()
         await lose_quorum(cluster)
 
     assert await is_restarted(cluster, work)
