@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import inspect
 import math
 import time
@@ -71,6 +72,7 @@ def all_backends(
     left_out = {*(without or {}), *([] if uvloop else ["uvloop"])}
 
     def decorate(test: Test) -> Callable[..., None]:
+        @functools.wraps(test)
         def run(backend_name: str, **arguments: Any) -> None:
             async def main() -> None:
                 async with contextlib.AsyncExitStack() as stack:
@@ -83,10 +85,7 @@ def all_backends(
 
         parameters = inspect.signature(test).parameters.values()
         backend_name = inspect.Parameter("backend_name", inspect.Parameter.POSITIONAL_OR_KEYWORD)
-        run.__name__, run.__doc__, run.__module__ = test.__name__, test.__doc__, test.__module__
         run.__signature__ = inspect.Signature([backend_name, *parameters])  # type: ignore[attr-defined]
-        # pytest keeps a function's marks here.
-        run.pytestmark = list(getattr(test, "pytestmark", []))  # type: ignore[attr-defined]
         names = [name for name in RUNNERS if name not in left_out]
         parametrized: Callable[..., None] = pytest.mark.parametrize("backend_name", names)(run)
         return parametrized

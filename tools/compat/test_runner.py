@@ -23,13 +23,14 @@ CELL = Cell("a-cell", "A cell", Mode.INSIDE, ("tests",), "asuite")
 
 SUITE = """
 import pytest
+from harness.backends import all_backends
 @pytest.fixture
 def fails_afterwards():
     yield
     assert 0
 def test_passes(): pass
-@pytest.mark.parametrize("way", ["trio"])
-def test_fails(way): assert 0
+@all_backends(without={"asyncio": "", "blocking": ""})
+async def test_fails(): assert 0
 def test_is_left_badly(fails_afterwards): pass
 @pytest.mark.skip
 def test_is_skipped(): pass
@@ -89,9 +90,8 @@ def test_junit_report_is_parsed_into_test_results(tmp_path: Path) -> None:
     report = tmp_path / "report.xml"
     command = [sys.executable, "-m", "pytest", "-q", "-c", "/dev/null", "--rootdir", str(tmp_path)]
     command += ["--override-ini=junit_family=xunit1", f"--junitxml={report}", str(tmp_path)]
-    subprocess.run(
-        command, env={**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}, capture_output=True, check=False
-    )
+    environment = {**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTHONPATH": str(ROOT)}
+    subprocess.run(command, env=environment, capture_output=True, check=False)
     failed = ("test_it.py::test_fails[trio]", "test_it.py::test_is_left_badly")
     assert read(report) == Report(("test_it.py::test_passes",), 1, failed)
 
