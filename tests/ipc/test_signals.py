@@ -8,6 +8,7 @@ completes.
 from __future__ import annotations
 
 import contextlib
+import contextvars
 import gc
 import itertools
 import select
@@ -114,6 +115,9 @@ def test_interrupted_wait_consumes_no_event(any_daemon, blocking_clock) -> None:
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 @pytest.mark.slow
 def test_watcher_recovers_after_interrupt() -> None:
+    # An interrupt can leave a timeout scope in the context. The watcher must tolerate that, but later tests
+    # must not inherit the scope, because their requests would wait differently.
+    context = contextvars.copy_context()
     with (
         simulated_cluster_in_process(nodes=3) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
@@ -124,11 +128,11 @@ def test_watcher_recovers_after_interrupt() -> None:
                 cluster.partition({1}, {2, 3})
             else:
                 cluster.heal()
-            was_raised = is_interrupted(watcher.current, place)
-            view = watcher.current()
+            was_raised = context.run(is_interrupted, watcher.current, place)
+            view = context.run(watcher.current)
             if isinstance(view.error, Library):
                 # The exception closed the connection. The watcher reports UNKNOWN once, then reconnects.
-                view = watcher.current()
+                view = context.run(watcher.current)
             assert view.state is (QuorumState.NOT_QUORATE if place % 2 else QuorumState.QUORATE)
             if not was_raised:
                 break
