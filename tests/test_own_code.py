@@ -687,6 +687,74 @@ async def test_saved_cancel_method_is_not_lost(call_in_library):
         await task
 
 
+@pytest.fixture
+def default_sigint():
+    """`asyncio.run` only handles Ctrl-C if it finds the default handler, which a background job lacks."""
+    previous = signal.signal(signal.SIGINT, signal.default_int_handler)
+    yield
+    signal.signal(signal.SIGINT, previous)
+
+
+def send_sigint():
+    signal.raise_signal(signal.SIGINT)
+
+
+async def signal_in_own_code():
+    send_sigint()
+    with contextlib.suppress(asyncio.CancelledError):
+        await wait_forever()
+
+
+async def signal_in_callback():
+    asyncio.get_running_loop().call_soon(send_sigint)
+    with contextlib.suppress(asyncio.CancelledError):
+        await wait_forever()
+
+
+async def signal_in_wait_for():
+    """On Python 3.11, `wait_for` swallows a cancellation if its task has finished."""
+
+    async def check():
+        send_sigint()
+
+    await asyncio.wait_for(check(), DEADLINE)
+
+
+async def signal_in_failing_group():
+    async def check():
+        send_sigint()
+        raise ConnectionRefusedError
+
+    with contextlib.suppress(ExceptionGroup):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(check())
+
+
+each_interruption = pytest.mark.parametrize(
+    "function", [signal_in_own_code, signal_in_callback, signal_in_wait_for, signal_in_failing_group]
+)
+
+
+@each_interruption
+def test_swallowed_ctrl_c_is_raised(run, call_in_library, default_sigint, function):
+    """The handler runs in the context of the code that it interrupts."""
+    with pytest.raises(KeyboardInterrupt):
+        run(call_in_library(function))
+
+
+@in_asyncio
+@each_interruption
+async def test_swallowed_signal_is_raised(call_in_library, default_sigint, function):
+    task = asyncio.create_task(call_in_library(function))
+
+    def stop():
+        task.cancel()
+
+    signal.signal(signal.SIGINT, lambda *_: stop())
+    await asyncio.wait([task])
+    assert task.cancelled()
+
+
 @in_asyncio
 async def test_second_cancellation_interrupts_cleanup(call):
     async def function():

@@ -6,11 +6,13 @@ of anyio, httpx and aiohttp. The task would then look cancelled for good. We can
 child task, because programs rely on `current_task` and `all_tasks`.
 
 A request is *internal* if it comes from the function's context, which its callbacks and child tasks inherit.
+A signal handler, such as the one for Ctrl-C, only borrows the context of the code that it interrupts, so its
+request is external.
 
 | request | its `CancelledError` | example | when the function exits |
 |---|---|---|---|
 | internal | was caught | a library's timeout | we withdraw the request |
-| internal | propagates, or is yet to be raised | the function's SIGTERM handler | the request stays |
+| internal | propagates, or is yet to be raised | `current_task().cancel()` | the request stays |
 | external | propagates | a loss of quorum | the request stays |
 | external | was caught | a bare `except` | the request stays, and we raise the error again |
 
@@ -22,9 +24,11 @@ from __future__ import annotations
 
 import contextlib
 import contextvars
+import inspect
 import sys
 import weakref
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterator
+from types import FrameType
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from .._util.exception_groups import reraise
@@ -76,7 +80,7 @@ class _Requests:
         """The number of internal requests that each error has delivered, from the oldest to the newest."""
 
     def cancel(self, msg: Any = None) -> bool:
-        if self._is_internal():
+        if self._is_internal() and not _is_in_signal_handler():
             self._internal += 1
             self._undelivered += 1
         return self._cancel(msg)
@@ -152,6 +156,31 @@ class _ObservedCoroutine(Awaitable[None], Generator[Any, Any, None]):
     def __getattr__(self, name: str) -> Any:
         # Debuggers follow `cr_await` and `cr_frame` to show where a task is waiting.
         return getattr(self._coroutine, name)
+
+
+def _is_in_signal_handler() -> bool:
+    """Return whether a `signal.signal` handler is on the stack.
+
+    Python has no flag for this, but it passes each handler the interrupted frame, which is also its caller.
+    """
+    frame = sys._getframe(1)
+    # A handler can't await, so the search ends at the first coroutine.
+    while frame.f_back is not None and not frame.f_code.co_flags & inspect.CO_COROUTINE:
+        if any(argument is frame.f_back for argument in _arguments(frame)):
+            return True
+        frame = frame.f_back
+    return False
+
+
+def _arguments(frame: FrameType) -> list[object]:
+    """Return the current values of a function's parameters, including those in `*args`."""
+    info = inspect.getargvalues(frame)
+    arguments = [info.locals.get(name) for name in info.args]
+    if info.varargs is not None:
+        remaining = info.locals.get(info.varargs)
+        if isinstance(remaining, tuple):
+            arguments.extend(remaining)
+    return arguments
 
 
 @contextlib.contextmanager
