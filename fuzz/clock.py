@@ -2,7 +2,10 @@
 
 A run checks its deadline between cases. It can still overrun the deadline if a daemon hangs, or if shrinking
 or a state machine step takes too long. We therefore interrupt the run with SIGALRM `GRACE` seconds after the
-deadline. The same timer enforces `CASE_TIMEOUT`.
+deadline.
+
+During a case, the same timer enforces `CASE_TIMEOUT` instead. If the deadline interrupted a case, a short run
+could never report a hang.
 """
 
 from __future__ import annotations
@@ -79,7 +82,9 @@ class Deadline:
     def _arm(self) -> None:
         if self.interrupted:
             return
-        next_alarm = min(self.until + GRACE, self._case_until)
+        next_alarm = self._case_until
+        if next_alarm == math.inf:
+            next_alarm = max(self.until, time.monotonic()) + GRACE
         if next_alarm == math.inf:
             signal.setitimer(signal.ITIMER_REAL, 0)
         else:

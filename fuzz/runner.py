@@ -221,12 +221,7 @@ class _Run:
                 if deadline.interrupted:
                     raise OutOfTime  # Otherwise, hypothesis would shrink an error that the alarm caused.
 
-        try:
-            run_machine(Machine, options, seed_)
-        except Exception as error:
-            # The last case that hypothesis runs is the shrunk one.
-            on_error(error)
-            raise
+        run_machine(Machine, options, seed_)
 
     def _check(self, session: Session, case: Any) -> None:
         key = repr(case)
@@ -304,7 +299,7 @@ def fuzz(
 
     Args:
         target: The target to run.
-        minutes: The time limit.
+        minutes: The time limit. A case that has started may run until its own timeout.
         directory: Where the corpus and the failures are stored.
         cases: The maximum number of cases.
         first_seed: The seed from which the seed of each round is derived.

@@ -122,7 +122,11 @@ class Differential:
             contextlib.closing(Side(lambda service: client_of(service, address)))
         )
         self._pristine, _ = self.simulated.state()
-        self._settle("the start")
+        try:
+            self._settle("the start")
+        except Exception:
+            self.finish()
+            raise
 
     def _connect_real(self, service: str) -> AnyClient:
         with self.daemon.namespace():
@@ -177,7 +181,11 @@ def machine(
         def __init__(self) -> None:
             super().__init__()
             self.steps: list[Call | tuple[str, int]] = []
-            session.begin()
+            try:
+                session.begin()
+            except Exception:
+                on_complete(())  # hypothesis won't call `teardown`.
+                raise
 
         @rule(call=calls())
         def call(self, call: Call) -> None:

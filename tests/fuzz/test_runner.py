@@ -257,24 +257,36 @@ def test_time_limit_stops_fuzzer_if_setup_hangs(tmp_path: Path) -> None:
     assert (report.cases, report.failures) == (0, [])
 
 
-def test_fuzz_case_cannot_suppress_the_time_limit(
+def test_setup_cannot_suppress_the_time_limit(
     tmp_path: Path, deadline: clock.Deadline, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """If a case suppresses `OutOfTime`, a second alarm raises it again."""
+    """If the target suppresses `OutOfTime`, a second alarm raises it again."""
 
-    class Deaf(Passing):
-        def check(self, case: int) -> None:
-            with contextlib.suppress(clock.OutOfTime):
-                expire(deadline)
-                signal.pause()
-            # Make the case's timeout expire between the first and second alarms.
-            deadline._case_until = time.monotonic()
+    def start() -> Any:
+        with contextlib.suppress(clock.OutOfTime):
+            expire(deadline)
             signal.pause()
+        signal.pause()
 
     monkeypatch.setattr(clock, "GRACE", 0.1)
     monkeypatch.setattr(clock, "CASE_TIMEOUT", 0.3)  # The delay of the second alarm.
-    report = fuzz(target(Deaf), minutes=1, directory=tmp_path)
-    assert (report.cases, report.failures) == (1, [])
+    report = fuzz(target(start), minutes=1, directory=tmp_path)
+    assert (report.cases, report.failures) == (0, [])
+
+
+def test_time_limit_does_not_hide_hang(
+    tmp_path: Path, deadline: clock.Deadline, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """By default, a run is no longer than the timeout of one case."""
+
+    class Endless:
+        def check(self, case: int) -> None:
+            expire(deadline)
+            signal.pause()
+
+    monkeypatch.setattr(runner, "CASE_TIMEOUT", clock.GRACE + 0.1)
+    [name] = fuzz(target(Endless), minutes=1, directory=tmp_path).failures
+    assert "Hangs: timed out" in failures.path_of("numbers", name, tmp_path).read_text()
 
 
 class Finalizer:

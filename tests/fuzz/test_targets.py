@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import random
 from collections.abc import Iterator
 from dataclasses import replace
@@ -14,7 +15,7 @@ from fuzz.runner import Report, fuzz, run_examples
 from fuzz.simulator import simulator_process
 from fuzz.target import Session, Target, find_targets
 from fuzz.targets.corosync import CorosyncFailed
-from fuzz.targets.differential import MAX_VOTES
+from fuzz.targets.differential import MAX_VOTES, Disagreement
 from fuzz.targets.hostile_client import target_at
 from votequorum_ipc.strategies.calls import Call
 
@@ -71,6 +72,24 @@ def test_differential_covers_truncated_quorum(session, votes: int, quorum: int) 
         assert session.real.observer.getinfo().node_votes == votes
     finally:
         session.finish()
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("target", ["differential"], indirect=True)
+@pytest.mark.parametrize("passing_cases", [0, 1])
+def test_disagreement_at_start_is_stored(target, passing_cases, tmp_path, monkeypatch) -> None:
+    starts = itertools.count()
+
+    def compare(session, step) -> None:
+        if step == "the start" and next(starts) >= passing_cases:
+            raise Disagreement("no step has run")
+
+    monkeypatch.setattr("fuzz.targets.differential.Differential._settle", compare)
+    [name] = fuzz(target, minutes=1, directory=tmp_path, first_seed=FIXED_SEED).failures
+    text = path_of(target.name, name, tmp_path).read_text()
+    assert "Disagreement: no step has run" in text
+    assert "Flaky" not in text
+    assert text.endswith("CASE = ()\n")
 
 
 @pytest.mark.extended
