@@ -29,6 +29,10 @@ class OpenResources:
     files: frozenset[str]
 
 
+_OLD_FILES = frozenset(Path("/dev/shm").glob("qb-*"))
+"""A killed process may have left files that contain our pid."""
+
+
 def open_resources() -> OpenResources:
     """Run the garbage collector, then return the resources that this process holds."""
     gc.collect()
@@ -37,7 +41,7 @@ def open_resources() -> OpenResources:
     files = {
         path.name
         for path in Path("/dev/shm").glob(f"qb-*-{os.getpid()}-*")
-        if Path("/proc", path.name.split("-")[1]).exists()
+        if path not in _OLD_FILES and Path("/proc", path.name.split("-")[1]).exists()
     }
     return OpenResources(
         descriptors=sum(_is_ours(path) for path in Path("/proc/self/fd").iterdir()),
