@@ -689,7 +689,7 @@ async def test_saved_cancel_method_is_not_lost(call_in_library):
 
 @pytest.fixture
 def default_sigint():
-    """`asyncio.run` only handles Ctrl-C if it finds the default handler, which a background job lacks."""
+    """`asyncio.run` only handles Ctrl-C if it finds the default handler. The test may replace it."""
     previous = signal.signal(signal.SIGINT, signal.default_int_handler)
     yield
     signal.signal(signal.SIGINT, previous)

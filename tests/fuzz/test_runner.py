@@ -274,6 +274,29 @@ def test_setup_cannot_suppress_the_time_limit(
     assert (report.cases, report.failures) == (0, [])
 
 
+def test_fuzz_case_cannot_suppress_the_time_limit(
+    tmp_path: Path, deadline: clock.Deadline, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """If a case suppresses its own timeout and then `OutOfTime`, another alarm raises that again."""
+
+    class Deaf(Passing):
+        def check(self, case: int) -> None:
+            with contextlib.suppress(clock.OutOfTime):
+                with contextlib.suppress(clock.Hangs):
+                    expire(deadline)
+                    signal.pause()
+                signal.pause()
+            # Make the case's timeout expire again before the next alarm.
+            deadline._case_until = time.monotonic()
+            signal.pause()
+
+    monkeypatch.setattr(runner, "CASE_TIMEOUT", 0.3)
+    monkeypatch.setattr(clock, "GRACE", 0.1)
+    monkeypatch.setattr(clock, "CASE_TIMEOUT", 0.3)  # The delay of the repeated alarm.
+    report = fuzz(target(Deaf), minutes=1, directory=tmp_path)
+    assert (report.cases, report.failures) == (1, [])
+
+
 def test_time_limit_does_not_hide_hang(
     tmp_path: Path, deadline: clock.Deadline, monkeypatch: pytest.MonkeyPatch
 ) -> None:
