@@ -25,6 +25,7 @@ from ..running.coroutine import STOP_WITHIN, make_permit
 from ..running.permit import Permit
 from ..running.runner import RELEASE_TIMEOUT, Action, StopFailed, run_permitted
 from .common import address_option, print_error, printable, seconds_option
+from .common.long_running import receive_signals
 from .common.output import LossyOutput
 
 EXIT_RUN_FAILED: Final = 125
@@ -135,7 +136,7 @@ class _Runner:
             if signal.getsignal(signum) is not signal.SIG_IGN:
                 handled_signals.append(signum)
 
-        with trio.open_signal_receiver(*handled_signals) as signals:
+        with receive_signals(handled_signals) as signals:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._notifier.keep_watchdog, self._permit.failover_time)
                 with trio.CancelScope() as main_scope:
@@ -159,10 +160,7 @@ class _Runner:
                     self._exit_signal = signum
                 self._notifier.notify(STOPPING="1")
                 main_scope.cancel()
-                break
-        # trio would deliver an unread signal afterwards, and kill us before we report a failed stop.
-        async for _ in signals:
-            pass
+                return
 
     def _log(self, message: str) -> None:
         self._output.error(f"{self._name} {message}")

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
 import os
 import signal
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Coroutine, Iterator
 from typing import Any, TypeVar
 
 import trio
@@ -46,13 +47,34 @@ async def until_interrupted(main: Callable[[], Awaitable[None]], *, hang_up: boo
             if number != signal.SIGHUP or exit_on_sighup:
                 scope.cancel()
 
-    with trio.open_signal_receiver(*handled) as signals:
+    with receive_signals(handled) as signals:
         async with trio.open_nursery() as nursery:
-            # Keep reading signals while `main` cleans up. trio would deliver an unread one afterwards.
-            with trio.CancelScope() as main_scope:
-                nursery.start_soon(cancel_on_signal, signals, main_scope)
-                await main()
+            nursery.start_soon(cancel_on_signal, signals, nursery.cancel_scope)
+            await main()
             nursery.cancel_scope.cancel()
+
+
+@contextlib.contextmanager
+def receive_signals(handled: Collection[signal.Signals]) -> Iterator[AsyncIterator[int]]:
+    """Yield an iterator over the signals that arrive. After the block, ignore them until the process exits.
+
+    `trio.open_signal_receiver` would restore the default action and deliver any unread signals. A second
+    SIGTERM could then kill the command before it reports an error, and systemd counts that as a clean stop.
+    """
+    token = trio.lowlevel.current_trio_token()
+    send_channel, receive_channel = trio.open_memory_channel[int](math.inf)
+
+    def on_signal(signum: int, _frame: object) -> None:
+        token.run_sync_soon(send_channel.send_nowait, signum, idempotent=True)
+
+    for signum in handled:
+        signal.signal(signum, on_signal)
+    try:
+        yield receive_channel
+    finally:
+        # A handler that does nothing isn't enough, because Python removes its handlers during shutdown.
+        for signum in handled:
+            signal.signal(signum, signal.SIG_IGN)
 
 
 def _has_controlling_terminal() -> bool:
