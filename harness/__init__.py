@@ -15,4 +15,5 @@ Each daemon runs on its own simulated host, which cleans up after itself.
 - `requirements` checks whether this machine can run real daemons.
 - `skipping` skips the tests that this machine cannot run.
 - `backends` runs one coroutine under trio, under asyncio and without an event loop.
+- `markdown` extracts the examples from a page of the documentation.
 """

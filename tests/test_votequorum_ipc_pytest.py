@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import subprocess
 import sys
 import tomllib
@@ -10,6 +9,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
+
+from harness.markdown import code_blocks
 
 ROOT = Path(__file__).parents[1]
 
@@ -81,7 +82,7 @@ PYTEST_ASYNCIO = (
 PYTEST_ANYIO = ("-p", "anyio.pytest_plugin")
 
 
-EXAMPLES = re.findall(r"```python\n(.*?)```", (ROOT / "docs" / "simulator.md").read_text(), re.DOTALL)
+EXAMPLES = code_blocks((ROOT / "docs" / "simulator.md").read_text(), "python")
 
 
 @pytest.mark.extended

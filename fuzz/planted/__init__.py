@@ -13,7 +13,6 @@ The strategies were tuned on the sets `first` and `tuning`. `held-out` lists ten
 from __future__ import annotations
 
 import os
-import re
 import subprocess
 import tomllib
 from collections.abc import Callable
@@ -23,6 +22,8 @@ from typing import Any, Final
 
 from hypothesis import given, seed, settings
 from hypothesis import strategies as st
+
+from harness.markdown import code_blocks
 
 ROLES: Final = ("client", "server", "application")
 NO_BUG: Final = "none"
@@ -68,7 +69,7 @@ class Program:
         The globals include the test function, which is named `test_client` or `test_server`. We substitute
         our own command, address, service and transport, but otherwise leave the recipe as it is.
         """
-        blocks = re.findall(r"```python\n(.*?)```", _PAGE.read_text(), re.DOTALL)
+        blocks = code_blocks(_PAGE.read_text(), "python")
         [source] = [block for block in blocks if f"def test_{self.role}(" in block]
         source = source.replace('"shm"', repr(transport)).replace('"votequorum"', repr(self.service))
         namespace: dict[str, Any] = {}

@@ -20,6 +20,7 @@ from harness.cluster import Cluster, cluster, three_nodes
 from harness.config import Config, Device, Node
 from harness.daemon import Daemon
 from harness.host import ROOT, Host
+from harness.markdown import code_blocks
 from harness.switch import address
 from harness.waiting import DEADLINE, eventually, eventually_async
 from tests.cli.command import votequorum_ipc
@@ -121,7 +122,7 @@ def lease_program(name: str) -> str:
         return FAST_LEASE_PRELUDE + (EXAMPLES / name).read_text().replace(
             "from __future__ import annotations\n", ""
         )
-    return FAST_LEASE_PRELUDE + re.findall(r"```python\n(.*?)```", GUIDE.read_text(), re.DOTALL)[0]
+    return FAST_LEASE_PRELUDE + code_blocks(GUIDE.read_text(), "python")[0]
 
 
 def on_both_bridges(switch: Host) -> None:

@@ -10,18 +10,23 @@ import pytest
 from click.testing import CliRunner
 
 from harness.host import ROOT
+from harness.markdown import code_blocks, console_examples
 from votequorum_ipc.cli.app import app
 
 TEXT = (ROOT / "docs" / "checking.md").read_text()
-(TWO,) = re.findall(r"^```\n# two.conf\n(.*?)^```$", TEXT, re.MULTILINE | re.DOTALL)
+(TWO,) = [
+    code.removeprefix("# two.conf\n") for code in code_blocks(TEXT, "") if code.startswith("# two.conf\n")
+]
 NODE = "    node {\n        nodeid: 3\n        ring0_addr: 10.0.0.3\n    }\n"
 FILES = {
     "two.conf": TWO,
     "three.conf": TWO.replace("}\nquorum {", NODE + "}\nquorum {").replace("two_node: 1", "two_node: 0"),
 }
-EXAMPLES: list[tuple[str, str]] = re.findall(
-    r"^```console\n\$ votequorum-ipc (.*)\n((?:.*\n)*?)```$", TEXT, re.MULTILINE
-)
+EXAMPLES = [
+    (command.removeprefix("votequorum-ipc "), output)
+    for command, output in console_examples(TEXT)
+    if command.startswith("votequorum-ipc ")
+]
 
 
 @pytest.mark.parametrize(("command", "output"), EXAMPLES, ids=[example[0] for example in EXAMPLES])

@@ -15,6 +15,7 @@ import pytest
 
 from harness.daemon import Daemon
 from harness.host import ROOT
+from harness.markdown import console_examples, programs_with_output
 from tests.cli.command import COMMAND, ENVIRONMENT, run_cli, status, votequorum_ipc
 from votequorum_ipc import InfoFlags, Library, NodeInfo, NodeState, QuorumType, RingId
 from votequorum_ipc.cli.app import COMMANDS
@@ -48,7 +49,7 @@ from votequorum_ipc.types import (
 
 TEXT = (ROOT / "docs" / "cli.md").read_text()
 JSON = (ROOT / "docs" / "reference" / "json.md").read_text()
-BLOCKS: dict[str, str] = dict(re.findall(r"^```console\n\$ (.*)\n((?:.*\n)*?)```$", TEXT, re.MULTILINE))
+BLOCKS = dict(console_examples(TEXT))
 
 DEVICE = InfoFlags.QDEVICE_REGISTERED | InfoFlags.QDEVICE_ALIVE | InfoFlags.QDEVICE_CAST_VOTE
 NAMES = {1: "alpha", 2: "beta", 3: "gamma"}
@@ -142,7 +143,7 @@ def test_cmap_get_output_matches_page(shm_daemon: Daemon) -> None:
 
 
 CMAP_AND_CFG = (ROOT / "docs" / "cmap-and-cfg.md").read_text()
-PROGRAMS = re.findall(r"```python\n(.*?)```\n\nprints\n\n```\n(.*?)```", CMAP_AND_CFG, re.DOTALL)
+PROGRAMS = programs_with_output(CMAP_AND_CFG, output_label="")
 
 
 @pytest.mark.parametrize(("program", "printed"), PROGRAMS, ids=range(len(PROGRAMS)))

@@ -13,6 +13,7 @@ import pytest
 
 from harness.config import Config, Device
 from harness.host import ROOT
+from harness.markdown import code_blocks
 from harness.waiting import DEADLINE, eventually
 from tests.check.configurations import conf
 from tests.qdevice.support import CAST, REGISTERED
@@ -49,7 +50,7 @@ def test_example_unit_is_ordered_like_ours() -> None:
 def test_example_unit_withdraws_vote_on_stop(start_daemon, tmp_path: Path) -> None:
     """systemd counts death by SIGINT as a clean exit, but not an exit status of 1 or 130."""
     guide = (ROOT / "docs" / "quorum-devices.md").read_text()
-    program = re.findall(r"```python\n(.*?)```", guide, re.DOTALL)[0]
+    program = code_blocks(guide, "python")[0]
     [kill_signal] = re.findall(r"^KillSignal=(.*)", OWN_DEVICE, re.MULTILINE)
     directory = tmp_path / "lease"
     directory.mkdir()

@@ -19,6 +19,7 @@ import click
 import pytest
 
 from harness.host import ROOT
+from harness.markdown import all_blocks
 from votequorum_ipc.cli.app import app
 
 PAGES: Final = sorted(
@@ -27,7 +28,6 @@ PAGES: Final = sorted(
     for page in ROOT.glob(pattern)
     if not {"commands", "man"} & set(page.parent.parts)
 )
-FENCE: Final = re.compile(r"^```(\w+)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 
 NOT_CHECKED: Final = {
     **dict.fromkeys(("apt", "cp", "crm_attribute", "install", "pipx", "systemctl"), "it changes the machine"),
@@ -44,7 +44,7 @@ NOT_CHECKED: Final = {
 
 def commands(page: Path) -> Iterator[list[str]]:
     """Yield the arguments of each simple command on a page. In scripts, skip programs that we can't check."""
-    for language, text in FENCE.findall(page.read_text()):
+    for language, text in all_blocks(page.read_text()):
         if language == "sh":
             words = (words for line in text.splitlines() for words in _simple_commands(line))
             yield from (each for each in words if Path(each[0]).name in CHECKS)

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from harness.host import ROOT
+from harness.markdown import code_blocks
 from tests.docs.pages import PAGES
 
 pytestmark = pytest.mark.extended
@@ -102,7 +103,7 @@ def programs_of(*pages: Path) -> dict[str, str]:
     return {
         f"{page.stem.replace('-', '_')}_{number}.py": program
         for page in pages
-        for number, program in enumerate(re.findall(r"```python\n(.*?)```", page.read_text(), re.DOTALL))
+        for number, program in enumerate(code_blocks(page.read_text(), "python"))
     }
 
 

@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-import re
 import runpy
 from pathlib import Path
 from typing import NamedTuple
 
 import pytest
 
+from harness.markdown import programs_with_output
 from tests.docs.pages import PAGES
-
-PRINTED = re.compile(r"```python\n((?:(?!```).)*)```(?:(?!```).)*```text\n((?:(?!```).)*)```", re.DOTALL)
 
 
 class Sample(NamedTuple):
@@ -25,7 +23,7 @@ class Sample(NamedTuple):
 SAMPLES = [
     Sample(f"{page.stem}-{number}", program, output)
     for page in sorted(PAGES)
-    for number, (program, output) in enumerate(PRINTED.findall(page.read_text()), 1)
+    for number, (program, output) in enumerate(programs_with_output(page.read_text()), 1)
 ]
 
 

@@ -7,13 +7,14 @@ import re
 import pytest
 
 from harness.host import ROOT
+from harness.markdown import code_blocks, console_examples
 from tests.samples import run_pytest
 from votequorum_ipc.strategies import Happening
 
 PAGE = (ROOT / "docs" / "howto" / "fuzz-cluster-faults.md").read_text()
-NAIVE, FIX, REPLAY, ASYNCIO = re.findall(r"```python.*?\n(.*?)```", PAGE, re.DOTALL)
+NAIVE, FIX, REPLAY, ASYNCIO = code_blocks(PAGE, "python", "python no-run")
 WITHOUT_WAIT = re.sub(r"hold_off = .*", "hold_off = 0", FIX)
-SHOWN_FAILURE, _ = re.findall(r"```console\n\$ .*?\n(.*?)```", PAGE, re.DOTALL)
+SHOWN_FAILURE, _ = [output for _, output in console_examples(PAGE)]
 
 
 def seeded(program, number=0):

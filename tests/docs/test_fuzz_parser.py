@@ -7,11 +7,12 @@ import pytest
 from hypothesis import seed
 
 from harness.host import ROOT
+from harness.markdown import code_blocks
 from votequorum_ipc.strategies import cases
 
 PAGE = (ROOT / "docs" / "howto" / "fuzz-your-own.md").read_text()
 SECTION = PAGE.partition("## A parser\n")[2].partition("\n## ")[0]
-PROGRAM, COUNTEREXAMPLE = re.findall(r"```python.*?\n(.*?)```", SECTION, re.DOTALL)
+PROGRAM, COUNTEREXAMPLE = code_blocks(SECTION, "python", "python no-run")
 
 
 def load(source):

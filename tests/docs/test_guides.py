@@ -5,6 +5,7 @@ import re
 
 import pytest
 
+from harness.markdown import all_blocks
 from tests import ROOT
 
 
@@ -20,6 +21,7 @@ def test_diagram_matches_import_layers():
     config = configparser.ConfigParser()
     config.read(ROOT / ".importlinter")
     layers = config["importlinter:contract:layers"]["layers"].strip().splitlines()
-    diagram = (ROOT / "docs/architecture.md").read_text().split("```")[1].strip().splitlines()
+    page = (ROOT / "docs/architecture.md").read_text()
+    diagram = all_blocks(page)[0].code.strip().splitlines()
     column = diagram[0].index("cli")
     assert [line[column:].split() for line in diagram] == [re.findall(r"\w+", layer) for layer in layers]

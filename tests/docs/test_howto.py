@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import re
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -19,6 +18,7 @@ import pytest
 from harness import leftovers
 from harness.config import Config, Node
 from harness.host import ROOT, Host
+from harness.markdown import code_blocks
 from harness.waiting import DEADLINE, eventually
 from tests.cli.command import on_host
 from tests.samples import run_pytest
@@ -34,7 +34,7 @@ ENVIRONMENT = {
 
 def block(page: str, language: str = "python", index: int = 0) -> str:
     """Return an example from a guide."""
-    return re.findall(rf"```{language}\n(.*?)```", (HOWTO / f"{page}.md").read_text(), re.DOTALL)[index]
+    return code_blocks((HOWTO / f"{page}.md").read_text(), language)[index]
 
 
 def run(host: Host, *command: str) -> subprocess.CompletedProcess[str]:
@@ -186,7 +186,7 @@ def test_example_fails_without_quorum_provider(start_daemon) -> None:
 
 
 def test_members_example_lists_missing_node(start_cluster) -> None:
-    program = re.findall(r"```python\n(.*?)```", (HOWTO / "check-in-a-script.md").read_text(), re.DOTALL)[1]
+    program = code_blocks((HOWTO / "check-in-a-script.md").read_text(), "python")[1]
     cluster = start_cluster(Config(nodes=(Node(1), Node(2), Node(3))))
     cluster[3].stop()
     cluster.wait_agreed()
@@ -196,7 +196,7 @@ def test_members_example_lists_missing_node(start_cluster) -> None:
 
 
 def test_polling_example_reports_quorum_loss(served: Served) -> None:
-    *_, program = re.findall(r"```python\n(.*?)```", (HOWTO / "check-in-a-script.md").read_text(), re.DOTALL)
+    *_, program = code_blocks((HOWTO / "check-in-a-script.md").read_text(), "python")
     with running(served.host, program) as output:
         assert "working\n" in output
         with served.split("1:1"):
@@ -253,7 +253,7 @@ def test_status_command_shows_who_holds_the_lease(served: Served, tmp_path: Path
     ],
 )
 def test_pytest_examples_pass(tmp_path: Path, page: str, program: slice) -> None:
-    programs = re.findall(r"```python\n(.*?)```", (HOWTO / f"{page}.md").read_text(), re.DOTALL)
+    programs = code_blocks((HOWTO / f"{page}.md").read_text(), "python")
     stdout = run_pytest("\n".join(programs[program]), tmp_path)
     assert "1 passed" in stdout, stdout
 
@@ -275,7 +275,7 @@ def test_leader_election_example(served: Served) -> None:
 
 def test_cpg_example_sends_state_to_joining_members(served: Served) -> None:
     """Members that join later must receive the current value."""
-    share = re.findall(r"```python\n(.*?)```", (HOWTO / "groups.md").read_text(), re.DOTALL)[1]
+    share = code_blocks((HOWTO / "groups.md").read_text(), "python")[1]
     with contextlib.ExitStack() as stack:
         members = []
         for arguments, value in (

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from harness.host import ROOT, Host
+from harness.markdown import code_blocks
 from harness.waiting import eventually
 from votequorum_ipc.blocking import Cmap
 from votequorum_ipc.types import ValueType
@@ -20,7 +21,8 @@ pytestmark = pytest.mark.extended
 
 
 def test_lock_example_runs_on_one_node(real_corosync: None, tmp_path: Path) -> None:
-    [loop] = re.findall(r"```sh\n(for .*?)```", (ROOT / "docs" / "run.md").read_text(), re.DOTALL)
+    page = (ROOT / "docs" / "run.md").read_text()
+    [loop] = [code for code in code_blocks(page, "sh") if code.startswith("for ")]
     ours = [sys.executable, "-m", "votequorum_ipc"]
     function = f'votequorum-ipc() {{ exec {shlex.join(ours)} "$@"; }}'
     script = "\n".join([function, "trap 'kill $(jobs -p); wait; exit' TERM", loop, "wait"])

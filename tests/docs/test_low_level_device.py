@@ -9,6 +9,7 @@ import pytest
 
 from harness.config import Config, Device, Node
 from harness.host import ROOT
+from harness.markdown import code_blocks
 from harness.waiting import DEADLINE, eventually
 from votequorum_ipc import InfoFlags, QuorumNotification
 from votequorum_ipc.blocking import Votequorum
@@ -31,7 +32,7 @@ def voting_device(node, program=PROGRAM):
 
 
 def test_page_includes_example_source():
-    assert f"```python\n{PROGRAM}```" in PAGE
+    assert PROGRAM in code_blocks(PAGE, "python")
 
 
 def test_device_polls_after_new_ring(start_cluster):

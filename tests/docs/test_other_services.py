@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import bz2
-import re
 import shutil
 import signal
 import subprocess
@@ -15,12 +14,14 @@ import pytest
 
 from harness import leftovers
 from harness.host import ROOT
+from harness.markdown import code_blocks
 from harness.waiting import eventually
 from votequorum_ipc import MessageError, ipc, wire
 
 PAGE = (ROOT / "docs" / "howto" / "other-services.md").read_text()
-PACEMAKER, USBGUARD = re.findall(r"```python no-run\n(.*?)async def main", PAGE, re.DOTALL)
-_, USBGUARD_PROGRAM = re.findall(r"```python no-run\n(.*?)```", PAGE, re.DOTALL)
+PACEMAKER_PROGRAM, USBGUARD_PROGRAM = code_blocks(PAGE, "python no-run")
+PACEMAKER = PACEMAKER_PROGRAM.partition("async def main")[0]
+USBGUARD = USBGUARD_PROGRAM.partition("async def main")[0]
 
 BYTES_PER_RULE = 240
 """The size of a rule from `usbguard generate-policy` in the response of USBGuard 1.1.2."""

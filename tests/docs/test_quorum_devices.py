@@ -21,6 +21,7 @@ from harness import leftovers
 from harness.config import Config, Device
 from harness.daemon import Daemon
 from harness.host import ROOT
+from harness.markdown import code_blocks
 from harness.waiting import DEADLINE, eventually
 from tests.cli.command import ENVIRONMENT, run_cli, status
 from tests.conftest import StartDaemon
@@ -33,11 +34,7 @@ from votequorum_ipc.testing import SimulatedCluster, simulated_cluster
 
 TEXT = (ROOT / "docs" / "quorum-devices.md").read_text()
 REFERENCE = (ROOT / "docs" / "reference" / "api" / "qdevice.md").read_text()
-BLOCKS = [
-    block
-    for block in re.findall(r"```python\n(.*?)```", TEXT + REFERENCE, re.DOTALL)
-    if "my_storage_is_mine" in block
-]
+BLOCKS = [block for block in code_blocks(TEXT + REFERENCE, "python") if "my_storage_is_mine" in block]
 """The examples with a custom callback. test_howto.py runs the others."""
 ROWS = [
     tuple(map(int, row)) for row in re.findall(r"^\| (\d) \| (\d) \| (\d) \| (\d) \|", TEXT, re.MULTILINE)

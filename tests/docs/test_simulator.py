@@ -10,11 +10,12 @@ import time
 
 from harness import leftovers
 from harness.host import ROOT, Host
+from harness.markdown import code_blocks
 from harness.waiting import eventually
 from tests.samples import run_python
 
 TEXT = (ROOT / "docs" / "reference" / "api" / "daemon.md").read_text()
-NAMES, CLOCK = re.findall(r"```python\n(.*?)```", TEXT, re.DOTALL)
+NAMES, CLOCK = code_blocks(TEXT, "python")
 ENVIRONMENT = {**os.environ, "PYTHONPATH": str(ROOT)}
 
 

@@ -8,12 +8,13 @@ import pytest
 
 from harness.config import Config, Device, Node
 from harness.host import ROOT
+from harness.markdown import code_blocks
 from harness.waiting import DEADLINE
 from votequorum_ipc import DispatchFlags, QuorumNotification, TryAgain, Votequorum, blocking
 
 EXAMPLE = ROOT / "examples" / "votequorum_client.py"
 PAGE = (ROOT / "docs" / "howto" / "use-the-client.md").read_text()
-[PROGRAM] = re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)
+[PROGRAM] = code_blocks(PAGE, "python")
 
 
 @pytest.mark.parametrize("arguments", [["-c", PROGRAM], [str(EXAMPLE)]], ids=["page", "file"])
@@ -22,7 +23,7 @@ def test_example_prints_the_documented_output(start_daemon, transport, arguments
     """The example must print the documented output and unregister its device."""
     nodes = (Node(1), Node(2, "127.0.0.2"))
     node = start_daemon(Config(nodes=nodes, transport=transport, device=Device(votes=None)))
-    [documented] = re.findall(r"```console\n(.*?)```", PAGE, re.DOTALL)
+    [documented] = code_blocks(PAGE, "console")
     result = node.run([sys.executable, *arguments])
     assert (result.returncode, result.stderr, result.stdout) == (0, "", documented)
     flags = re.search(r"Flags:.*", node.run(["corosync-quorumtool", "-s"]).stdout)[0]

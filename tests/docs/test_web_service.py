@@ -15,13 +15,12 @@ import pytest
 
 from harness.config import Config
 from harness.host import ROOT
+from harness.markdown import code_blocks
 from harness.waiting import DEADLINE, eventually
 
 pytestmark = pytest.mark.extended
 
-FASTAPI_GUIDE, FLASK_GUIDE = re.findall(
-    r"```python\n(.*?)```", (ROOT / "docs" / "howto" / "web-service.md").read_text(), re.DOTALL
-)
+FASTAPI_GUIDE, FLASK_GUIDE = code_blocks((ROOT / "docs" / "howto" / "web-service.md").read_text(), "python")
 
 HANDLE_PER_REQUEST = """
 from fastapi import Depends, FastAPI

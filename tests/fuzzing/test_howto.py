@@ -13,6 +13,7 @@ from hypothesis import seed
 
 from fuzz import planted
 from harness.host import ROOT
+from harness.markdown import code_blocks
 from votequorum_ipc.fuzzing import ProgramFailed
 from votequorum_ipc.strategies import cases
 
@@ -21,7 +22,7 @@ SERVICE_PAGE = (ROOT / "docs" / "howto" / "fuzz-a-service.md").read_text()
 
 
 def block(page, containing):
-    [found] = [code for code in re.findall(r"```python.*?\n(.*?)```", page, re.DOTALL) if containing in code]
+    [found] = [code for code in code_blocks(page, "python", "python no-run") if containing in code]
     return found
 
 

@@ -14,6 +14,7 @@ import pytest
 
 from harness.cluster import Cluster
 from harness.host import ROOT
+from harness.markdown import code_blocks
 from harness.waiting import DEADLINE, eventually
 
 EXAMPLE = ROOT / "examples" / "run" / "floating-address"
@@ -55,7 +56,8 @@ def test_documented_commands_run(cluster3: Cluster, tmp_path: Path) -> None:
         program.write_text('#!/bin/sh\necho "$(basename "$0") $*"\n')
         program.chmod(0o755)
     path = "PATH=" + shlex.quote(f"{tmp_path}:{Path(sys.executable).parent}") + ":$PATH"
-    commands = re.findall(r"```sh\n(votequorum-ipc .*)\n", (ROOT / "docs" / "run.md").read_text())
+    scripts = code_blocks((ROOT / "docs" / "run.md").read_text(), "sh")
+    commands = [script.splitlines()[0] for script in scripts if script.startswith("votequorum-ipc ")]
     # A first takeover takes too long for this test. tests/docs/test_lock.py runs an example with a lock.
     commands = [command for command in commands if "--lock" not in command]
     printed = [cluster3[1].run(["sh", "-c", f"{path} {command}"], check=True).stdout for command in commands]

@@ -15,6 +15,8 @@ from pathlib import Path
 
 import pytest
 
+from harness.markdown import all_blocks
+
 from .chroot import ROOT
 from .systemd_machine import IMAGE_VARIABLE, Guest, boot
 
@@ -151,8 +153,8 @@ def wait_for_metric(guest: Guest, port: int, sample: str) -> None:
 
 def documented(page: str, word: str) -> str:
     """Return the code block of a page that contains `word`, without its prompts."""
-    blocks = re.findall(r"^```\w+\n(.*?)^```", (ROOT / page).read_text(), re.MULTILINE | re.DOTALL)
-    [block] = [block for block in blocks if word in block]
+    blocks = all_blocks((ROOT / page).read_text())
+    [block] = [code for label, code in blocks if label and word in code]
     return re.sub(r"(?m)^# ", "", block)
 
 

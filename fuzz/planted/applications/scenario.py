@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import trio
 
+from harness.markdown import code_blocks
 from votequorum_ipc.cluster import ClusterConfig
 from votequorum_ipc.cluster.messages import NodeFlags
 from votequorum_ipc.fuzzing import check_application
@@ -96,7 +97,7 @@ class Application:
 
     def load_recipe(self, bug: str) -> dict[str, Any]:
         """Like `Program.load_recipe`. The guide's strategy and settings apply to our cluster and check."""
-        source = re.findall(r"```python\n(.*?)```", _PAGE.read_text(), re.DOTALL)[0]
+        source = code_blocks(_PAGE.read_text(), "python")[0]
         namespace: dict[str, Any] = {"CONFIG": self.config}
         exec(re.sub(r"\nCONFIG = .*", "", source), namespace)
 
