@@ -10,13 +10,14 @@ import pytest
 from hypothesis import seed
 
 from harness.host import ROOT
+from harness.markdown import code_blocks
 from votequorum_ipc.strategies import cases
 
 
 def test_documented_counterexample_is_current() -> None:
     page = (ROOT / "docs" / "reference" / "api" / "strategies.md").read_text()
-    [program] = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
-    [case] = re.findall(r"```python no-run\n(.*?)```", page, re.DOTALL)
+    [program] = code_blocks(page, "python")
+    [case] = code_blocks(page, "python no-run")
     names: dict[str, Any] = {}
     exec(program, names)
     with pytest.raises(AssertionError) as failure:

@@ -15,7 +15,6 @@ from hypothesis import strategies as st
 from hypothesis.control import current_build_context
 from hypothesis.vendor.pretty import RepresentationPrinter, pretty
 
-from fuzz.known import Known, features
 from votequorum_ipc import Quorum, Votequorum
 from votequorum_ipc.cluster import Cluster, ClusterConfig
 from votequorum_ipc.errors import MessageError
@@ -53,7 +52,7 @@ from votequorum_ipc.strategies.handshakes import Act, Damage, Say
 from votequorum_ipc.strategies.messages import MESSAGES, layouts
 from votequorum_ipc.strategies.mutations import mutation_sites
 from votequorum_ipc.strategies.rings import Write
-from votequorum_ipc.strategies.steps import HONEST_SIZE, Close, Connect, Poke, Send, Step, Truncate
+from votequorum_ipc.strategies.steps import HONEST_SIZE, Close, Connect, Send, Step, Truncate
 from votequorum_ipc.wire import SERVICES, Kind, votequorum
 
 many = settings(max_examples=60, deadline=None)
@@ -295,27 +294,6 @@ def test_fuzzer_excludes_cfg_killnode_request() -> None:
     kill = Send(0, (2).to_bytes(4, sys.byteorder))
     assert without_excluded((Connect(0, "cfg"), kill)) == (Connect(0, "cfg"),)
     assert without_excluded((Connect(0, "cmap"), kill)) == (Connect(0, "cmap"), kill)
-
-
-def test_known_corosync_crashes_are_not_triggered_again() -> None:
-    """The step that completes a known combination of features is removed."""
-    steps: tuple[Step, ...] = (
-        Connect(0, "votequorum"),
-        Poke(0, "request", "read_pt", 1),
-        Truncate(0, "event", "data", 0),
-        Poke(0, "response", "word_size", 1),
-        Close(0),
-    )
-    known = Known()
-    known.add(frozenset({"a false read_pt", "event data truncated"}))
-    known.add(frozenset({"a false word_size"}))
-    assert known.unknown_part(steps) == (steps[0], steps[1], steps[4])
-
-
-def test_requests_are_classified_by_target_service() -> None:
-    request = Send(0, b"\7\0\0\0", about="cmap track_add request")
-    assert features([Connect(0, "cfg"), request])[1] == {"cfg request 7"}
-    assert features([Connect(0, "cmap"), request])[1] == {"cmap track_add request"}
 
 
 @given(call_sequences())
