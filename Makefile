@@ -1,11 +1,11 @@
 # Everyday targets:
 #
 # make demo          show calls, events, a quorum device and a frame on a simulated cluster
-# make test          install what is needed, then lint, type-check and test every feature; five to eight minutes
+# make test          install what is needed, then lint, type-check and test every feature
 #                    As root, this installs corosync's Debian packages; INSTALL_PACKAGES=0 turns that off.
 # make test-all      the same, plus sweeps, third-party integrations and `make pages`; about ten minutes
 #                    As root, this also installs Prometheus, Redis, tshark and systemd.
-# make quick         test the clients and the protocol; needs no corosync; about 30 seconds
+# make quick         test the clients and the protocol; needs no corosync
 # make lint          run ruff, mypy and import-linter
 # make format        fix and format the sources with ruff
 # make generate      update the generated sources, tables and drawings
@@ -65,7 +65,7 @@ endif
 
 QUICK_TESTS := tests/wire tests/ring tests/ipc tests/blocking tests/test_votequorum.py tests/test_quorum.py \
 	tests/test_cmap.py tests/test_cfg.py tests/test_cpg.py tests/test_handle.py tests/test_errors.py \
-	tests/test_retry.py tests/test_types.py tests/node/test_watch_backends.py
+	tests/test_retry.py tests/test_types.py tests/test_version_guards.py tests/node/test_watch_backends.py
 QUICK_MARKERS ?= not corosync and not slow
 
 # These use most of each dependency in the least time.
