@@ -45,6 +45,7 @@ _BLOCK: Final = re.compile(r"(<!-- (\w+)(?:: ([^\n]*?))? -->\n)(.*?)(<!-- /\2 --
 _ROW: Final = re.compile(r"^\|[^|]*\|[^|]*\| `([^`|]*)` \|(.*)\|$")
 _NO_MEANING: Final = "?"
 _LINE_LENGTH: Final = 140
+_RECORDED_RELEASE: Final = (3, 1, 7)
 
 _HEADERS: Final = {
     Kind.REQUEST: c.Struct(*REQUEST_HEADER),
@@ -189,7 +190,7 @@ def regenerate(text: str) -> str:
     """Return a document with all generated blocks updated.
 
     Raises:
-        Drift: If a marker is invalid.
+        MarkerError: If a marker is invalid.
         KeyError: If a marker names an unknown frame.
     """
 
@@ -197,24 +198,45 @@ def regenerate(text: str) -> str:
         begin, kind, subject, old, end = found.groups()
         if kind not in _WRITERS:
             raise MarkerError(f"unknown kind of block {kind!r}")
+        if f"<!-- {kind}" in old:
+            raise MarkerError(f"{begin.strip()} is not closed; add <!-- /{kind} --> on the next line")
         return "\n".join([begin.rstrip("\n"), "", *_WRITERS[kind](subject or "", old), "", end])
 
     return _BLOCK.sub(block, text)
 
 
+def can_be_recorded(layout: Layout) -> bool:
+    """Return whether the release of corosync that the frames are recorded with has this message."""
+    if not layout.since:
+        return True
+    if layout.since.startswith("after"):
+        return False
+    release = tuple(int(number) for number in layout.since.split("."))
+    return release <= _RECORDED_RELEASE
+
+
 def missing() -> list[str]:
     """Return an error message for each table or hex dump that is missing from the specification."""
     text = "\n".join(path(name).read_text() for name in DOCUMENTS)
+    markers = "".join(block[1] for block in _BLOCK.finditer(text))
     problems = []
     for service, layouts in SERVICES.items():
+        document = "libqb-ipc" if service == "setup" else service
         for layout in layouts:
             subject = f"{service} / {layout}"
-            if f"<!-- layout: {subject} " not in text:
-                problems.append(f"{subject} has no layout")
-            # We record with corosync 3.1.7, so there are no frames for messages that were added later.
-            can_be_recorded = not layout.since.startswith("after")
-            if can_be_recorded and f"<!-- frame: {subject} " not in text:
-                problems.append(f"{subject} has no frame")
+            if f"<!-- layout: {subject} " not in markers:
+                problems.append(
+                    f"protocol_specs/{document}.md: the {layout} has no table of fields. Add these lines:\n"
+                    f"<!-- layout: {subject} -->\n"
+                    "<!-- /layout -->"
+                )
+            if can_be_recorded(layout) and f"<!-- frame: {subject} " not in markers:
+                problems.append(
+                    f"protocol_specs/{document}.md: the {layout} has no example. Record one, and add these "
+                    "lines, where CASE is the name of its step in protocol_specs/scenarios.py:\n"
+                    f"<!-- frame: {subject} / CASE -->\n"
+                    "<!-- /frame -->"
+                )
     return problems
 
 

@@ -9,6 +9,7 @@ import pytest
 
 from protocol_specs import generate
 from protocol_specs.generate import DOCUMENTS, MarkerError, path, regenerate, undescribed_fields
+from votequorum_ipc.wire.layout import request
 
 
 @pytest.mark.parametrize("name", DOCUMENTS)
@@ -71,3 +72,29 @@ def test_generator_rejects_invalid_directive(text: str) -> None:
     kind = text.split(":")[0]
     with pytest.raises(MarkerError):
         regenerate(f"<!-- {text} -->\n<!-- /{kind} -->")
+
+
+def test_unclosed_marker_is_rejected() -> None:
+    """Otherwise, the text up to the end of the next block would be overwritten."""
+    marker = "<!-- layout: quorum / getquorate response -->\n"
+    with pytest.raises(MarkerError, match="add <!-- /layout -->"):
+        regenerate(f"{marker}Some text.\n{marker}<!-- /layout -->")
+
+
+@pytest.mark.parametrize(("service", "document"), [("cfg", "cfg.md"), ("setup", "libqb-ipc.md")])
+def test_missing_markers_are_shown(service: str, document: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(generate, "SERVICES", {service: [request("ping", 99, "req_ping")]})
+    table, example = generate.missing()
+    assert table.startswith(f"protocol_specs/{document}: ")
+    assert table.endswith(f"\n<!-- layout: {service} / ping request -->\n<!-- /layout -->")
+    assert example.startswith(f"protocol_specs/{document}: ")
+    assert example.endswith(f"\n<!-- frame: {service} / ping request / CASE -->\n<!-- /frame -->")
+
+
+@pytest.mark.parametrize(
+    ("since", "is_required"),
+    [("", True), ("3.1.7", True), ("3.1.10", False), ("3.2.0", False), ("after 3.1.10", False)],
+)
+def test_frame_required_if_recordable(since: str, is_required: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(generate, "SERVICES", {"cfg": [request("ping", 99, "req_ping", since=since)]})
+    assert any("frame" in problem for problem in generate.missing()) == is_required

@@ -19,6 +19,7 @@ from protocol_specs.frames import (
     layout_of,
     load,
 )
+from protocol_specs.generate import can_be_recorded
 from tests.wire.padding import padding
 from votequorum_ipc.errors import CsErrorCode
 from votequorum_ipc.types import InfoFlags
@@ -117,7 +118,7 @@ def test_every_message_type_has_a_test_vector() -> None:
         (service, str(layout))
         for service, layouts in SERVICES.items()
         for layout in layouts
-        if layout.since != "after 3.1.10"
+        if can_be_recorded(layout)
     }
     assert known - recorded == set()
     assert {("votequorum", REFUSAL), ("setup", "ring header"), ("setup", "control block")} <= recorded
