@@ -1,6 +1,7 @@
-"""Measure the figures in docs/faults.md: `python -m tools.reliability [NAME...]`.
+"""Measure how soon clients notice that corosync died or restarted: `python -m tools.reliability [NAME...]`.
 
-Each measurement is a function that prints its result. Timings depend on the machine.
+Each measurement is a function that prints its result. The figures are in docs/performance.md, under
+"Detecting failures".
 """
 
 from __future__ import annotations
