@@ -52,7 +52,7 @@ Imports by construct do not count: since Python 3.14 its `pdb` imports asyncio.
 """
 WATCH_IMPORTS = "import construct, sys; construct_imports = {*sys.modules}\n"
 
-TASKS = "it needs tasks, and a program without an event loop has none"
+TASKS = "the test needs concurrent tasks, which the blocking backend does not have"
 
 
 @dataclass(frozen=True)
@@ -146,7 +146,7 @@ def fail_after(seconds: float) -> Iterator[None]:
     """Like `trio.fail_after`, but for any backend."""
     with backend.move_on_after(seconds) as scope:
         yield
-    assert not scope.cancelled_caught, f"not done within {seconds:g} s"
+    assert not scope.cancelled_caught, f"timed out after {seconds:g} s"
 
 
 def expire(scope: Any) -> None:

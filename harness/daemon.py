@@ -204,7 +204,7 @@ class Daemon:
             path = self.host.path(f"{directory}/{service}")
             if path.is_socket():
                 return path
-        raise FileNotFoundError(f"no socket of the service {service} on the host")
+        raise FileNotFoundError(f"the host has no socket for the {service} service")
 
     def connect(self, service: str, timeout: float | None = None) -> socket.socket:
         """A stream socket connected to a service; clients accept such a socket as an address."""

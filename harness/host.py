@@ -59,9 +59,13 @@ class Process:
 
     def wait(self, within: float = DEADLINE) -> None:
         """Block until the process is dead and reaped."""
-        eventually(lambda: not self.alive, within=within, otherwise=f"process {self.pid} has ended")
+        eventually(lambda: not self.alive, within=within, otherwise=f"process {self.pid} has exited")
         self.close()
-        eventually(lambda: not Path(f"/proc/{self.pid}").exists(), within=within, otherwise="it was reaped")
+        eventually(
+            lambda: not Path(f"/proc/{self.pid}").exists(),
+            within=within,
+            otherwise=f"process {self.pid} has been reaped",
+        )
 
     def exit_status(self) -> str:
         """Wait until the process has been reaped, and describe its exit, such as "exited with status 8"."""
@@ -182,7 +186,9 @@ class Host:
     def _hear(self, key: str) -> int:
         line = self._answers.readline()
         if not line:
-            raise RuntimeError(f"the host's keeper has died: {self._complaints.read_text().strip()}")
+            raise RuntimeError(
+                f"the process that holds the host's namespaces has died: {self._complaints.read_text().strip()}"
+            )
         return int(json.loads(line)[key])
 
     def _dismiss(self) -> None:

@@ -85,7 +85,7 @@ def _leave(home: int) -> None:
         _enter(homes[0])
         homes.clear()
     raise RuntimeError(
-        "visits to network namespaces overlap without nesting: do not await other tasks' visits"
+        "network namespaces were left out of order; concurrent tasks must not overlap their visit() blocks"
     )
 
 

@@ -65,7 +65,9 @@ class DaemonPool:
         daemon, shared = self._daemons[key]
         if not (shared.unchanged() or (votes and shared.set_expected_votes_back())):
             daemon.restart()
-            eventually(shared.unchanged, otherwise=lambda: f"node 1 is as it was{daemon.log_tail()}")
+            eventually(
+                shared.unchanged, otherwise=lambda: f"node 1 is back in its initial state{daemon.log_tail()}"
+            )
         return daemon
 
     def cluster3(self) -> Cluster:

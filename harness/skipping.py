@@ -40,7 +40,7 @@ def require_real_root() -> None:
     if not is_real_root():
         import pytest
 
-        pytest.skip("switching users and changing limits takes real root: run the tests as root")
+        pytest.skip("switching users and changing limits requires real root; run the tests as root")
 
 
 def require_user_namespaces() -> None:
@@ -60,7 +60,7 @@ def require_python_in_user_namespace() -> None:
     if subprocess.run(command, capture_output=True, check=False).returncode:
         import pytest
 
-        pytest.skip("user namespaces are not available, or the checkout cannot be read in one")
+        pytest.skip("user namespaces are not available, or the checkout is unreadable in a user namespace")
 
 
 def write_summary(reporter) -> None:

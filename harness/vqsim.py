@@ -159,14 +159,14 @@ class Vqsim:
             self._stdin.write(line.encode() + b"\n")
             self._stdin.flush()
         except BrokenPipeError as error:
-            raise Stuck("\n".join(["vqsim has ended", *self.log])) from error
+            raise Stuck("\n".join(["corosync-vqsim has exited", *self.log])) from error
 
     def _wait(self, done: Callable[[], bool], patience: float = _PATIENCE) -> None:
         end = time.monotonic() + patience
         while not done():
             left = end - time.monotonic()
             if left <= 0:
-                raise Stuck("\n".join(["vqsim does not answer", *self.log]))
+                raise Stuck("\n".join(["corosync-vqsim does not respond", *self.log]))
             self._read(left)
 
     def _read(self, seconds: float) -> None:
@@ -175,7 +175,7 @@ class Vqsim:
             return
         data = os.read(self._stdout.fileno(), 65536)
         if not data:
-            raise Stuck("\n".join(["vqsim has ended", *self.log]))
+            raise Stuck("\n".join(["corosync-vqsim has exited", *self.log]))
         *lines, self._unread = (self._unread + data).split(b"\n")
         for line in lines:
             self._take(line.decode(errors="replace"))

@@ -63,5 +63,5 @@ def _attempts(
         yield pause, condition()
         if late:
             reason = otherwise() if callable(otherwise) else otherwise
-            raise DeadlineError(f"not met within {within:g} s: {reason or condition}")
+            raise DeadlineError(f"condition not met within {within:g} s: {reason or condition}")
         pause = min(pause * 1.5, _LONGEST)

@@ -201,7 +201,7 @@ def _unless_unbuildable(build: Callable[[], Cluster]) -> Cluster:
     try:
         return build()
     except SwitchError as error:
-        skip_unavailable(f"no network can be built between hosts: {error}")
+        skip_unavailable(f"cannot build a network between hosts: {error}")
 
 
 def _visited(

@@ -82,7 +82,7 @@ async def give_many_votes(handle: Votequorum) -> None:
         while (await handle.getinfo()).node_expected_votes != MANY_VOTES:
             await sleep(0.001)
         return
-    raise DeadlineError(f"node 1 has {MANY_VOTES} votes")
+    raise DeadlineError(f"timed out waiting for node 1 to expect {MANY_VOTES} votes")
 
 
 async def wait_for_queued_events(handle: Votequorum | Quorum | Cmap, count: int) -> None:
@@ -92,7 +92,7 @@ async def wait_for_queued_events(handle: Votequorum | Quorum | Cmap, count: int)
     """
     await eventually_async(
         lambda: handle.connection.queued_events() >= count,
-        otherwise=lambda: f"{count} events are here, but {handle.connection.queued_events()} are",
+        otherwise=lambda: f"{count} events are queued; got {handle.connection.queued_events()}",
     )
 
 

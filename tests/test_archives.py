@@ -76,7 +76,7 @@ def test_sdist_has_all_tracked_files(archives: Path, tracked: set[str]) -> None:
 def names_of_findings() -> set[str]:
     names = {*findings("shm"), *findings("socket")}
     if not names:
-        pytest.skip("the findings are only in the repository")
+        pytest.skip("the reproducers in fuzz/findings are not part of source archives")
     return names
 
 
@@ -99,7 +99,7 @@ def test_sdist_omits_fuzzer_findings(archives: Path) -> None:
 def test_debian_source_omits_fuzzer_findings(tmp_path: Path) -> None:
     """The binary packages contain only the wheel and pages of docs/, which the other tests cover."""
     if not shutil.which("dpkg-source"):
-        pytest.skip("dpkg-source, of dpkg-dev, is not installed")
+        pytest.skip("dpkg-source is not installed (apt install dpkg-dev)")
     source = tmp_path / "source"
     for name in ("debian", "fuzz", "tests/fuzz"):
         shutil.copytree(ROOT / name, source / name, ignore=shutil.ignore_patterns("__pycache__"))

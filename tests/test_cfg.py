@@ -155,7 +155,7 @@ async def test_ring_status_request_that_would_crash_is_not_sent(start_daemon):
 
 async def test_reload_error_does_not_include_a_stale_message(start_daemon, monkeypatch):
     if installation.version() >= (3, 1, 9):
-        pytest.skip("this corosync deletes the key that the test sets in its place")
+        pytest.skip("corosync 3.1.9 and newer delete config.reload_error_message, which the test sets")
     with start_daemon(Config()).namespace():
         async with Cfg.initialize() as cfg, Cmap.initialize() as cmap:
             await cmap.set("config.reload_error_message", "Failed to set knet ping timers")

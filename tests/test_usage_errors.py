@@ -104,7 +104,7 @@ async def test_wrong_callback_signature_is_explained(simulated_corosync):
     """A callback with the C API's arguments raises a `TypeError` with an explanatory note."""
 
     def quorum_changed(handle, context, quorate, node_list):
-        pytest.fail("it cannot be called")
+        pytest.fail("a callback with the wrong signature was called")
 
     async with Votequorum.initialize(quorum_notify=quorum_changed) as vq:
         await vq.trackstart()

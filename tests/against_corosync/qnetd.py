@@ -93,7 +93,7 @@ class Client:
         while (message := self._read())[0] != ECHO_REPLY:
             found = True
             kind, options = message
-            assert kind != SERVER_ERROR, f"corosync-qnetd refuses: {options}"
+            assert kind != SERVER_ERROR, f"corosync-qnetd returned an error: {options}"
             if kind in (NODE_LIST_REPLY, ASK_FOR_VOTE_REPLY, VOTE_INFO) and options[RING] == self._ring[4:]:
                 if options[VOTE][0] in (ACK, NACK):
                     self.vote = options[VOTE][0]

@@ -59,7 +59,7 @@ class RealParser(Daemon):
     def _reading(self) -> Reading | None:
         """Return the result, or None if it isn't available yet."""
         if not self.alive:
-            return Reading(refusal=self.log_text() or "it died without a word")
+            return Reading(refusal=self.log_text() or "corosync exited without an error message")
         if self.handshake("cmap") != 0 or self.handshake("quorum") != 0:
             return None
         with self.namespace(), CMap() as cmap:

@@ -87,7 +87,7 @@ def c_values(real_corosync: None, tmp_path_factory: pytest.TempPathFactory) -> d
     """The values of the expressions, computed by a C compiler."""
     compiler = shutil.which("cc") or shutil.which("gcc") or ""
     if not compiler:
-        skip_unavailable("no C compiler is installed (Debian's package gcc)")
+        skip_unavailable("no C compiler is installed (apt install gcc)")
     directory: Path = tmp_path_factory.mktemp("c")
     lines = [f'    printf("%lld\\n", (long long)({expression}));' for expression in EXPECTED]
     source = directory / "values.c"

@@ -59,7 +59,7 @@ def wait_for_events(handle: CVotequorum | CQuorum, number: int) -> list[tuple[An
         events.extend(handle.take())
         return len(events) >= number
 
-    eventually(enough, otherwise=lambda: f"{number} events; these came: {events}")
+    eventually(enough, otherwise=lambda: f"{number} events arrive; received {events}")
     return [_without_sequence(event) for event in events]
 
 
@@ -71,7 +71,7 @@ def until_expected(vq: CVotequorum, expected_votes: int) -> Results:
         events.extend(vq.take())
         return ("expectedvotes", 7, expected_votes) in events
 
-    eventually(said, otherwise=lambda: f"{expected_votes} votes are expected; these came: {events}")
+    eventually(said, otherwise=lambda: f"expected votes change to {expected_votes}; received {events}")
     info = vq.getinfo()
     return [info, *events, *vq.take()]
 
@@ -124,7 +124,10 @@ def device_calls() -> Results:
 
 def settled(vq: CVotequorum, condition: Callable[[dict[str, Any]], object]) -> object:
     """Wait until getinfo satisfies `condition`, and return its result."""
-    eventually(lambda: condition(vq.getinfo()[1]), otherwise=lambda: f"settled: {vq.getinfo()}")
+    eventually(
+        lambda: condition(vq.getinfo()[1]),
+        otherwise=lambda: f"getinfo has the expected values; got {vq.getinfo()}",
+    )
     return vq.getinfo()
 
 

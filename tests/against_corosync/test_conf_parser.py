@@ -53,7 +53,7 @@ files = st.builds(
 @pytest.fixture(scope="module")
 def corosync(real_corosync: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealParser]:
     if installation.version() != REFERENCE:
-        pytest.skip("other releases read some files differently")
+        pytest.skip("the parser is compared with corosync 3.1.7 only; other releases parse differently")
     with real_parser(tmp_path_factory.mktemp("reader")) as reader:
         yield reader
 
@@ -170,7 +170,7 @@ def check(content: bytes, corosync: RealParser) -> None:
     """Compare how corosync and our parser interpret a file."""
     real, ours = corosync.read(content), read(content)
     if isinstance(ours, ConfigurationError):
-        assert real.refusal, f"corosync starts, and the reader says: {ours}"
+        assert real.refusal, f"corosync accepts the file, but our parser rejects it: {ours}"
         reasons = [ours.reason, *errors_of_all_nodes(content)]
         assert any(same_error(reason, real.refusal) for reason in reasons), ours
     elif real.refusal:

@@ -94,7 +94,7 @@ ACCEPTED = {
 @pytest.fixture(scope="module")
 def corosync(real_corosync, tmp_path_factory):
     if installation.version() != REFERENCE:
-        pytest.skip("other releases read some files differently")
+        pytest.skip("the parser is compared with corosync 3.1.7 only; other releases parse differently")
     with real_parser(tmp_path_factory.mktemp("reader")) as reader:
         yield reader
 

@@ -112,7 +112,7 @@ async def test_cannot_register_beside_corosync_qdevice(node: Daemon) -> None:
     with node.namespace(), trio.fail_after(DEADLINE):
         async with Votequorum.initialize() as votequorum, Cmap.initialize() as cmap:
             with pytest.raises(Exist, match=r"corosync-qdevice .* is serving this node"):
-                await run_qdevice("Qdevice", no, report=lambda ballot: pytest.fail(f"cast {ballot}"))
+                await run_qdevice("Qdevice", no, report=lambda ballot: pytest.fail(f"unexpected {ballot}"))
             assert CAST in (await votequorum.getinfo()).flags
 
             # Most of corosync's services stall while it waits for the device's poll.

@@ -91,7 +91,7 @@ class Replay:
                 self.real.wait_agreed()
             else:
                 return
-        pytest.fail("corosync has isolated the moving node every time")
+        pytest.fail(f"corosync's memberships differed from the scenario in all {MAX_DETOURS} attempts")
 
     def follow(self, step: StoryStep) -> None:
         """Perform a step on the real cluster, and wait until corosync reaches the predicted state."""

@@ -56,7 +56,7 @@ async def until_members(handle: Votequorum, members: tuple[int, ...]) -> list[ob
             met = met or (isinstance(event, NodelistNotification) and event.members == members)
             if met and isinstance(event, QuorumNotification):
                 return events
-    raise AssertionError("the events ended")
+    raise AssertionError(f"the event stream ended before the quorum notification for {members}")
 
 
 def rings(events: list[object]) -> list[RingId]:
@@ -104,7 +104,7 @@ async def until_membership(told: dict[int, EventLog], nodeids: tuple[int, ...]) 
         [first, *more] = memberships
         return memberships if first is not None and not more and first[1] == nodeids else None
 
-    [membership] = await eventually_async(agreed, otherwise=lambda: f"{nodeids}: {told}") or [None]
+    [membership] = await eventually_async(agreed, otherwise=lambda: f"{nodeids} agree; got {told}") or [None]
     assert membership is not None
     return membership[0]
 

@@ -72,7 +72,7 @@ class RawConnection:
         self.socket.send(b"!")
 
     def answer(self) -> bytes:
-        return eventually(self.response.read, otherwise="an answer came") or b""
+        return eventually(self.response.read, otherwise="a response arrives") or b""
 
     def answer_or_end(self) -> bytes | None:
         """Return the response, or None if the daemon closes the connection instead."""
@@ -83,7 +83,7 @@ class RawConnection:
             answer = self.response.read()
             return answer is not None or self.ended()
 
-        eventually(settled, otherwise="an answer or the end")
+        eventually(settled, otherwise="a response arrives or the connection closes")
         return answer
 
     def ended(self) -> bool:
@@ -157,7 +157,7 @@ def test_libqb_client_truncates_some_shm_files(shm_daemon: Daemon) -> None:
     with RawConnection(shm_daemon) as bare:
         paths = [Path(ring.paths[0]) for ring in (bare.request, bare.response, bare.event)]
         assert [path.stat().st_size for path in paths] == [whole, whole, whole]
-    eventually(lambda: not shm_daemon.connections(), otherwise="the connection has ended")
+    eventually(lambda: not shm_daemon.connections(), otherwise="the connection is closed")
     cut = -(-(offset_of(RING_HEADER, "posted_sem") + SEM_T_SIZE + 1) // 8) * 8
     with opened(shm_daemon) as (_, directory):
         sizes = {p.name.split("-")[1]: p.stat().st_size for p in directory.glob("*-header")}
@@ -187,7 +187,7 @@ def test_shm_request_must_be_announced_on_the_socket(start_daemon: StartDaemon) 
         bare.answer()
         other.send(GETINFO)
         # The daemon waits in poll for the byte; this is visible only because it has nothing else to do.
-        eventually(lambda: not daemon.answers(), otherwise="the daemon answers no client")
+        eventually(lambda: not daemon.answers(), otherwise="the daemon stops responding")
         assert other.response.read() is None
         bare.send_notification_byte()
         assert reply_error(other.answer()) == CS_OK
@@ -230,7 +230,7 @@ def with_size(size: int) -> bytes:
 def test_unknown_request_id_is_rejected(shm_daemon: Daemon, number: int) -> None:
     """The response is only a header, with CS_ERR_INVALID_PARAM."""
     if number in EXTRA_INFO_IDS and knows_extra_info():
-        pytest.skip("this corosync knows the call")
+        pytest.skip("the test needs a corosync without qdevice extra info (3.1.10 or older)")
     with RawConnection(shm_daemon) as bare:
         bare.send(with_id(number))
         answer = bare.answer()
@@ -260,7 +260,7 @@ def test_disconnect_request_closes_connection(shm_daemon: Daemon) -> None:
         bare.send(with_id(DISCONNECT))
         with contextlib.suppress(ConnectionResetError):
             assert bare.socket.recv(1) == b""
-        eventually(lambda: not Path(bare.request.paths[0]).exists(), otherwise="its files are gone")
+        eventually(lambda: not Path(bare.request.paths[0]).exists(), otherwise="the ring files are removed")
         assert bare.request.ref_count == 0
 
 
@@ -377,7 +377,7 @@ def test_device_outlives_its_client(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(device=Device(votes=1)))
     with opened(daemon) as (client, _):
         assert client.qdevice_register(b"device") == CS_OK
-    eventually(lambda: not daemon.connections(), otherwise="the connection has ended")
+    eventually(lambda: not daemon.connections(), otherwise="the connection is closed")
     with opened(daemon) as (client, _):
         assert client.getinfo()[1]["qdevice_name"] == b"device"
         assert client.qdevice_register(b"another") == CsErrorCode.EXIST
@@ -457,7 +457,7 @@ def test_cmap_keys_iterate_in_byte_order(start_daemon: StartDaemon) -> None:
         assert list(found) == sorted(found, key=str.encode)
 
 
-@pytest.mark.skipif(sys.byteorder == "big", reason="the value of a sem_t is its second word there")
+@pytest.mark.skipif(sys.byteorder == "big", reason="the test assumes the little-endian layout of sem_t")
 def test_libc_sem_post_is_unsafe_on_a_negative_count() -> None:
     """sem_post() on a count of -1 overflows into the next word, the flow control level."""
     sent_and_level = ctypes.create_string_buffer(struct.pack("=ii", -1, 0), SEM_T_SIZE)

@@ -305,7 +305,7 @@ def casts(process: subprocess.Popen[str], count: int) -> list[tuple[float, float
             votes.append((asked, float(when)))
             if len(votes) == count:
                 return votes
-    raise AssertionError("the voter has ended")
+    raise AssertionError("the quorum device process exited unexpectedly")
 
 
 @pytest.mark.extended

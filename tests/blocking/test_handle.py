@@ -298,7 +298,9 @@ def test_generated_clients_are_up_to_date() -> None:
     pytest.importorskip("ruff", reason="ruff, which formats the generated modules, is not installed")
     check = [sys.executable, "tools/blocking_source.py", "--check"]
     run = subprocess.run(check, capture_output=True, text=True, cwd=ROOT, check=False)
-    assert (run.stdout, run.stderr, run.returncode) == ("", "", 0), "run: python tools/blocking_source.py"
+    assert (run.stdout, run.stderr, run.returncode) == ("", "", 0), (
+        "outdated; run python tools/blocking_source.py"
+    )
 
 
 @pytest.mark.parametrize(("theirs", "ours"), CLASSES)

@@ -53,7 +53,9 @@ def any_groups(chance: random.Random, nodeids: Iterable[int]) -> Groups:
 def assert_no_split_brain(groups: Collection[Collection[int]], quorate: set[int], story: list[str]) -> None:
     """Raise `SplitBrainError` if nodes in two groups are quorate."""
     if sum(bool(quorate.intersection(group)) for group in groups) > 1:
-        raise SplitBrainError("\n".join([*story[-12:], f"{groups}: {sorted(quorate)} are quorate"]))
+        raise SplitBrainError(
+            "\n".join([*story[-12:], f"split brain in {groups}: {sorted(quorate)} are quorate"])
+        )
 
 
 def walk_in_model(config: ClusterConfig, steps: int, seed: int | str) -> None:
@@ -124,7 +126,7 @@ def main() -> int:
             walk_in_model(config, arguments.steps, arguments.seed)
             walk_in_vqsim(config, arguments.vqsim_steps, arguments.seed)
         except SplitBrainError as error:
-            print(f"{name}: a split brain, which cannot happen\n{error}")
+            print(f"{name}: unexpected split brain\n{error}")
             return 1
         print(f"{name}: no split brain")
     print(f"in {arguments.steps} steps of the model and {arguments.vqsim_steps} of vqsim each")

@@ -233,7 +233,7 @@ def test_links_appear_in_status_and_monitor(start_cluster: StartCluster, tmp_pat
         )
         return shape if ours == theirs and shape["totem"] else None
 
-    shape = eventually(agreed, otherwise=lambda: f"what links says: {status(pair[1])}")
+    shape = eventually(agreed, otherwise=lambda: f"`status` agrees with `links`; got {status(pair[1])}")
     assert shape
     counted = statistics(pair[1])
     lost = sum(int(value) for key, value in counted.items() if key.endswith("_token_lost"))
@@ -297,7 +297,7 @@ def wait_for_second_link(daemon: Daemon, until: Callable[[Line, Line], bool]) ->
             (second, {k: int(v) for k, v in own.items() if v.isdecimal()}) if until(first, second) else None
         )
 
-    answer = eventually(found, otherwise=lambda: f"links as expected, not {status(daemon)}")
+    answer = eventually(found, otherwise=lambda: f"the links reach the expected state; got {status(daemon)}")
     assert answer
     return answer
 
@@ -350,11 +350,13 @@ def test_slow_lossy_and_flapping_links_are_reported(start_cluster: StartCluster,
             lambda: (
                 sum(line["times_down"] for line in second_link_events(monitor)) == flapped["down_count"] - 1
             ),
-            otherwise=lambda: f"{flapped['down_count'] - 1} times down in {second_link_events(monitor)}",
+            otherwise=lambda: (
+                f"{flapped['down_count'] - 1} link-down events in {second_link_events(monitor)}"
+            ),
         )
         eventually(
             lambda: second_link_events(monitor)[-1]["connected"],
-            otherwise=lambda: f"up again in {second_link_events(monitor)}",
+            otherwise=lambda: f"a link-up event in {second_link_events(monitor)}",
         )
 
 

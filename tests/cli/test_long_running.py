@@ -79,5 +79,5 @@ async def test_second_signal_during_cleanup_is_ignored():
                 signal.raise_signal(signal.SIGTERM)
                 await wait_all_tasks_blocked()
 
-    signal.signal(signal.SIGTERM, lambda *_: pytest.fail("the signal was delivered"))
+    signal.signal(signal.SIGTERM, lambda *_: pytest.fail("SIGTERM reached the previous handler"))
     await until_interrupted(main)

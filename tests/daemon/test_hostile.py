@@ -456,7 +456,7 @@ async def _send_all(service: str, transport: TransportName, sent: list[bytes]) -
                 # node stops.
                 assert any(request[:4] == struct.pack("=i", -3) for request in sent) or not has_node(cluster)
         if not has_node(cluster):
-            assert service == "cfg", "only cfg can be asked to end a node"
+            assert service == "cfg", "a request to a service other than cfg stopped the node"
             cluster.up(1)
             good_client = await cluster.connect(1)
         cluster.partition({1}, {2, 3})

@@ -47,7 +47,7 @@ def _name(path: object) -> str:
 @pytest.mark.parametrize(("path", "draw"), (DRAWN | SEQUENCES).items(), ids=_name)
 def test_svg_is_up_to_date(path: Path, draw: Draw) -> None:
     tool = "drawings" if path in DRAWN else "sequences"
-    assert path.read_text() == draw(), f"run: python tools/{tool}.py"
+    assert path.read_text() == draw(), f"outdated; run python tools/{tool}.py"
 
 
 @pytest.mark.parametrize("path", DRAWN | SEQUENCES, ids=_name)

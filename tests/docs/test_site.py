@@ -126,7 +126,7 @@ def test_man_pages_have_no_warnings(man_pages: Path) -> None:
 @pytest.mark.extended
 def test_man_pages_have_whatis_entry(man_pages: Path) -> None:
     if shutil.which("lexgrog") is None:
-        pytest.skip("lexgrog, of man-db, is not installed")
+        pytest.skip("lexgrog is not installed (apt install man-db)")
     for name, page in _pages(man_pages):
         found = subprocess.run(["lexgrog", page], capture_output=True, text=True, check=False)
         assert f'"{name} - ' in found.stdout

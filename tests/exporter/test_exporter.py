@@ -349,7 +349,7 @@ def test_port_in_use_exits_1() -> None:
 
 @pytest.mark.extended
 @pytest.mark.skipif(
-    shutil.which("promtool") is None, reason="promtool, of Debian's prometheus, is not installed"
+    shutil.which("promtool") is None, reason="promtool is not installed (apt install prometheus)"
 )
 async def test_promtool_accepts_metrics() -> None:
     async with simulated_cluster(nodes=3) as cluster:

@@ -34,7 +34,7 @@ EXPRESSIONS = [target["expr"] for panel in DASHBOARD["panels"] for target in pan
 
 
 def test_metrics_table_is_up_to_date() -> None:
-    assert DOCUMENT.read_text() == document(), "run: python -m tools.monitoring.document"
+    assert DOCUMENT.read_text() == document(), "outdated; run python -m tools.monitoring.document"
 
 
 def test_alerts_and_dashboard_use_known_metrics() -> None:

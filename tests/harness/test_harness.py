@@ -158,7 +158,7 @@ def test_harness_can_configure_a_quorum_device(start_daemon: StartDaemon) -> Non
         assert device.qdevice_master_wins(b"test", 1) == CS_OK
         assert device.qdevice_update(b"test", b"other") == CS_OK
         # corosync responds before its multicast about the new name has been delivered.
-        eventually(lambda: device.getinfo()[1]["qdevice_name"] == b"other", otherwise="it has its new name")
+        eventually(lambda: device.getinfo()[1]["qdevice_name"] == b"other", otherwise="the device is renamed")
         assert device.qdevice_unregister(b"other") == CS_OK
 
 

@@ -34,7 +34,7 @@ async def test_nested_timeout_cancels_only_its_own_scope() -> None:
     with move_on_after(0.01) as outer:
         with move_on_after(FOREVER) as inner:
             await sleep(FOREVER)
-        pytest.fail("the outer scope has ended both")
+        pytest.fail("the inner scope caught the outer scope's cancellation")
     assert (outer.cancelled_caught, inner.cancelled_caught) == (True, False)
     with move_on_after(FOREVER) as scope:
         await backend.checkpoint()

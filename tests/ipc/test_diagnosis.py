@@ -38,7 +38,8 @@ trio.run(main)
 IN_A_USER_NAMESPACE = f"""
 import ctypes, os
 from pathlib import Path
-from votequorum_ipc.votequorum import Votequorum  # where the interpreter is, another user may not read
+# Import before switching users, because the new user may not have access to Python's files.
+from votequorum_ipc.votequorum import Votequorum
 libc = ctypes.CDLL(None)
 os.setgroups([])
 os.setresgid({NOBODY}, {NOBODY}, {NOBODY})

@@ -87,7 +87,7 @@ def sweep(monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[[Callable[[], No
                 scenario()
             if len(children) == count:
                 break
-            assert children[-1].exception(DEADLINE) is None, f"at point {place}"
+            assert children[-1].exception(DEADLINE) is None, f"the child forked at point {place} failed"
         return len(children)
 
     with ThreadPoolExecutor(1) as pool:
@@ -247,7 +247,7 @@ def test_signal_during_fork():
 
 def test_hook_of_forking_thread_is_not_delayed(monkeypatch):
     clock = PatientClock()
-    monkeypatch.setattr(clock, "sleep", lambda _: pytest.fail("waited for its own fork"))
+    monkeypatch.setattr(clock, "sleep", lambda _: pytest.fail("the thread waited for its own fork"))
     monkeypatch.setattr(forking, "time", clock)
     monkeypatch.setattr(forking, "_forks", [])
     monkeypatch.setattr(forking, "_this_thread", threading.local())

@@ -91,7 +91,7 @@ async def test_unsupported_ioctl_falls_back_to_polling(
     async with await Votequorum.initialize() as handle, trio.open_nursery() as nursery:
         with shm_daemon.frozen():
             nursery.start_soon(handle.getinfo)
-            await eventually_async(lambda: asked > 1, otherwise="the kernel was asked")
+            await eventually_async(lambda: asked > 1, otherwise="ioctl is called more than once")
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])

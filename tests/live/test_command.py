@@ -39,12 +39,14 @@ class Terminal:
         deadline = time.monotonic() + DEADLINE
         while wanted not in self.output:
             if time.monotonic() > deadline:
-                raise DeadlineError(f"{wanted!r} in {self.output!r}")
+                raise DeadlineError(f"expected {wanted!r}; the terminal received {self.output!r}")
             if select.select([self.master], [], [], 1)[0]:
                 try:
                     self.output += os.read(self.master, 65536)
                 except OSError:  # the other end is closed
-                    raise DeadlineError(f"{wanted!r} in {self.output!r}") from None
+                    raise DeadlineError(
+                        f"expected {wanted!r}; the terminal received {self.output!r}"
+                    ) from None
 
     def drain(self) -> None:
         """Read any pending output, so that the program doesn't block."""
@@ -102,9 +104,9 @@ def test_terminal_restored_after_sigcont(stop, under_a_shell) -> None:
         if under_a_shell:
             there.set_echo()  # A shell restores its own mode when a job stops.
         there.process.send_signal(signal.SIGCONT)
-        eventually(lambda: there.drain() or not there.has_echo(), otherwise="raw mode")
+        eventually(lambda: there.drain() or not there.has_echo(), otherwise="the terminal is in raw mode")
         there.process.send_signal(signal.SIGTERM)
-        eventually(lambda: there.drain() or there.process.poll() is not None, otherwise="an exit")
+        eventually(lambda: there.drain() or there.process.poll() is not None, otherwise="the command exits")
         assert (there.process.poll(), there.has_echo()) == (0, True)
 
 

@@ -232,7 +232,7 @@ async def test_state_is_unknown_until_daemon_starts(
             # Each query makes one attempt, and the daemon's continued absence is not a change.
             assert (await watcher.current()).changes == ()
             with trio.move_on_after(0.5):
-                pytest.fail(f"{await anext(watcher)}")
+                pytest.fail(f"unexpected view: {await anext(watcher)}")
             daemon.start()
             *_, found = await until(watcher, lambda view: bool(view.state))
             assert found.error is None
@@ -354,7 +354,7 @@ async def test_watcher_notices_renamed_node(
             assert [member.name for member in (await anext(watcher)).members] == ["node1"]
 
             async def fail(*_: object, **__: object) -> None:
-                raise AssertionError("cmap was asked again")
+                raise AssertionError("the watcher queried cmap again")
 
             monkeypatch.setattr(Cmap, "_call", fail)
             file = daemon.directory / "corosync.conf"
@@ -675,7 +675,7 @@ async def test_nothing_is_yielded_without_a_change(
             async with trio.open_nursery() as nursery:
 
                 async def fail_with_a_view() -> None:
-                    pytest.fail(f"{await anext(watcher)}")
+                    pytest.fail(f"unexpected view: {await anext(watcher)}")
 
                 nursery.start_soon(fail_with_a_view)
                 await eventually_async(lambda: reads > 4)
@@ -928,7 +928,7 @@ async def test_user_exception_propagates_unchanged() -> None:
 async def test_invalid_arguments_raise_on_enter(arguments: dict[str, Any]) -> None:
     with pytest.raises(InvalidParam):
         async with watch_quorum(**arguments):
-            pytest.fail("let in")
+            pytest.fail("watch_quorum accepted invalid arguments")
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])

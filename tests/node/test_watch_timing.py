@@ -63,7 +63,7 @@ async def test_reconnect_backoff_resets(
             assert (await anext(watcher)).state is QuorumState.UNKNOWN
             attempts.clear()
             with trio.move_on_after(20):
-                pytest.fail(f"{await anext(watcher)}")
+                pytest.fail(f"unexpected view: {await anext(watcher)}")
             assert len(attempts) > 20
             assert_exponential_backoff(attempts)
             cluster.up(1)
@@ -232,7 +232,7 @@ async def test_cancelled_query_is_retried_immediately(autojump_clock: trio.testi
         await trio.testing.wait_all_tasks_blocked()
         cluster.pause(1)
         with trio.move_on_after(0.5):
-            pytest.fail(f"{await anext(watcher)}")
+            pytest.fail(f"unexpected view: {await anext(watcher)}")
         cluster.resume(1)
         await trio.testing.wait_all_tasks_blocked()
         since = trio.current_time()
@@ -270,7 +270,7 @@ async def test_idle_watcher_polls_once_per_second(
     async with simulated_cluster(3) as cluster, watch_quorum(cluster.address(1), patience=15) as watcher:
         await anext(watcher)
         with trio.move_on_after(3.5):
-            pytest.fail(f"{await anext(watcher)}")
+            pytest.fail(f"unexpected view: {await anext(watcher)}")
     assert [later - earlier for earlier, later in pairwise(times)] == pytest.approx([1, 1, 1])
 
 
@@ -339,6 +339,6 @@ async def test_status_query_waits_while_nodes_synchronize(
         await follower.read()
         follower._announced.decided_seq = 0
         with trio.move_on_after(100):
-            pytest.fail(f"{await follower.read()}")
+            pytest.fail(f"read() returned during synchronization: {await follower.read()}")
         cluster.reform(1)
         assert (await follower.read()).quorate

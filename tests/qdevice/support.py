@@ -84,7 +84,7 @@ class Watch:
             async for event in self._quorum.events():
                 if isinstance(event, QuorumV1Notification) and event.members == members:
                     return event.quorate
-        raise AssertionError("the events ended")
+        raise AssertionError("the event stream ended unexpectedly")
 
     async def quorate(self) -> bool:
         """Return whether the node is quorate. This waits for any membership change to complete."""
@@ -99,7 +99,9 @@ class Watch:
                 if info.flags & (set_ | unset) == set_:
                     return info
                 await trio.sleep(0.005)
-        raise AssertionError(f"{set_!r} and not {unset!r}, but {await self.info()}{self.node.log_tail()}")
+        raise AssertionError(
+            f"expected {set_!r} set and {unset!r} clear, got {await self.info()}{self.node.log_tail()}"
+        )
 
 
 @contextlib.asynccontextmanager

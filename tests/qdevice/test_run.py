@@ -551,7 +551,7 @@ async def _raised(call: Callable[[], Awaitable[Any]]) -> CsError:
             await call()
     except CsError as error:
         return error
-    raise AssertionError("nothing was raised")
+    raise AssertionError("the call did not raise CsError")
 
 
 def busy_once(monkeypatch: pytest.MonkeyPatch, name: str) -> None:

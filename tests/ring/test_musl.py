@@ -20,7 +20,7 @@ from votequorum_ipc.ring import buffer
 from votequorum_ipc.ring.memory import WORD
 
 pytestmark = [
-    pytest.mark.skipif(sys.byteorder == "big", reason="the layouts differ on big-endian machines"),
+    pytest.mark.skipif(sys.byteorder == "big", reason="the test assumes the little-endian layout of sem_t"),
     pytest.mark.extended,
 ]
 
@@ -28,7 +28,7 @@ pytestmark = [
 @pytest.fixture(scope="module")
 def musl_program(tmp_path_factory):
     if not shutil.which("musl-gcc"):
-        skip_unavailable("musl-gcc, of musl-tools, is not installed")
+        skip_unavailable("musl-gcc is not installed (apt install musl-tools)")
     program = tmp_path_factory.mktemp("musl") / "musl_semaphore"
     source = Path(__file__).with_name("musl_semaphore.c")
     subprocess.run(["musl-gcc", "-static", "-O2", source, "-o", program], check=True)

@@ -33,7 +33,7 @@ async def test_32_bit_server_is_rejected(in_32_bits: None) -> None:
     for transport in ("shm", "socket"):
         with pytest.raises(NotSupported, match="32-bit Python"):
             async with simulated_cluster(1, transport=transport):
-                pytest.fail("the server announced itself")
+                pytest.fail("the server started on 32-bit Python")
 
 
 def test_unknown_architecture_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:

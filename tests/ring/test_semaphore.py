@@ -103,7 +103,10 @@ def test_waiter_using_a_different_libc_is_woken(memory: GuardedMemory, path: str
             assert waiter.stdout
             pid = int(waiter.stdout.readline())
             waiters = 1 - value_offset() // 4  # the number of waiters is the other word
-            eventually(lambda: memory.words[waiters] and _is_sleeping(pid), otherwise="it waits")
+            eventually(
+                lambda: memory.words[waiters] and _is_sleeping(pid),
+                otherwise="the child blocks on the semaphore",
+            )
             memory.words[waiters] = 0
             guarded_semaphore(memory, 0).post()
             assert waiter.stdout.readline() == "woken\n"

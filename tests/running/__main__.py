@@ -28,7 +28,7 @@ def main() -> int:
     if options.seed is not None:
         outcome = history(options.seed)
         print(*outcome.trace, sep="\n")
-        print(f"{outcome.scenario}: {outcome.violation or 'all is well'}")
+        print(f"{outcome.scenario}: {outcome.violation or 'passed'}")
         return outcome.violation is not None
     seeds = range(options.first, options.first + options.histories)
     wrong, start = 0, time.monotonic()
@@ -38,9 +38,7 @@ def main() -> int:
                 wrong += 1
                 print(f"seed {outcome.seed} ({outcome.scenario}): {outcome.violation}", flush=True)
             if count % PROGRESS == 0 or count == len(seeds):
-                print(
-                    f"{count} histories in {time.monotonic() - start:.0f} s, {wrong} went wrong", flush=True
-                )
+                print(f"{count} histories in {time.monotonic() - start:.0f} s, {wrong} failed", flush=True)
     return wrong > 0
 
 

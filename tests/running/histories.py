@@ -249,7 +249,7 @@ class World(Corosync):
         self.note(f"WORK starts by {member.id}, until {until:.2f}")
         if self.works:
             others = ", ".join(f"{w.member.id}{' (ending)' if w.ends else ''}" for w in self.works)
-            self.violation = f"two at once: {member.id} and {others}"
+            self.violation = f"the command runs concurrently on {member.id} and {others}"
             self.note(f"*** {self.violation}")
         self.works.append(work)
         self.after(until - self.now, self._guard, work)
@@ -688,7 +688,7 @@ def history(seed: int, scenario: Callable[[ScenarioContext], None] | None = None
     patience = 2 * world.terms.quiet_period
     while world.violation is None and world.holder() is None:
         if patience < 0:
-            world.violation = "nobody runs it, though all is well"
+            world.violation = "no member runs the command, although the cluster is healthy"
         world.run(5)
         patience -= 5
     return Outcome(seed, scenario.__name__ if scenario else "faults", world.violation, world.trace)

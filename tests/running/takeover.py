@@ -208,7 +208,7 @@ def main(times: int, out: bool) -> None:
             overlaps = contenders.overlaps()
     click.echo(table)
     if overlaps:
-        raise click.ClickException(f"two nodes ran it at once: {overlaps}")
+        raise click.ClickException(f"two nodes ran the command concurrently: {overlaps}")
     if out:
         text = DOCUMENT.read_text(encoding="utf-8")
         DOCUMENT.write_text(_TABLE.sub(lambda found: f"{found[1]}{table}{found[2]}", text), encoding="utf-8")

@@ -126,7 +126,7 @@ class StatusClaims:
         world = self.world
         life = world.lives[self.node]
         if present and life.ended:
-            self.violate("a status although the daemon is down")
+            self.violate("a status was reported although the daemon is down")
             return []
         lives = [life] if present or question.life in (life, None) else [question.life, life]
         facts = [
@@ -134,10 +134,10 @@ class StatusClaims:
         ]
         if not facts:
             self.violate(
-                f"the node has never known this since the query: {_difference(status, life.facts[-1])}"
+                f"the status matches no state since the query: {_difference(status, life.facts[-1])}"
             )
         elif present and world.is_clear(self.node) and not life.facts[-1].announces(status):
-            self.violate(f"no longer so: {_difference(status, life.facts[-1])}")
+            self.violate(f"the status is outdated: {_difference(status, life.facts[-1])}")
         return facts
 
 
@@ -145,13 +145,13 @@ def _difference(status: ClusterStatus, fact: Fact) -> str:
     """Summarize the differences between a status and a fact."""
     told = (status.quorate, status.ring_id, tuple(member.node_id for member in status.members))
     known = (fact.quorate, fact.ring_id, fact.members)
-    texts = [f"{told} is not {known}"] if told != known else []
+    texts = [f"got {told}, expected {known}"] if told != known else []
     if status.info != fact.own:
-        texts.append(f"{status.info} is not {fact.own}")
+        texts.append(f"got {status.info}, expected {fact.own}")
     for member in status.members:
         if member.info != fact.infos.get(member.node_id):
-            texts.append(f"{member.info} is not {fact.infos.get(member.node_id)}")
-    return "; ".join(texts) or "it agrees with the present fact"
+            texts.append(f"got {member.info}, expected {fact.infos.get(member.node_id)}")
+    return "; ".join(texts) or "no difference from the node's current state"
 
 
 @dataclass(slots=True)
@@ -548,7 +548,7 @@ class DeviceClaims:
         hung += world.jumped - self._backed_jumped  # the daemon notices its timeouts afterwards
         until = self._backed_until + hung + rings * world.sync_timeout
         if world.now > until:
-            self.violate(f"still has a vote {world.now - until:.3f} s after the last documented moment")
+            self.violate(f"still has a vote {world.now - until:.3f} s after the documented deadline")
 
     def holds_something(self) -> int:
         """Return the device flags that are set on the node, or 0 if the node is down or hung."""

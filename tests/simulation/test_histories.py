@@ -110,4 +110,4 @@ def test_simulation_detects_injected_bug(name: str) -> None:
             outcome = run(seed)
         if outcome.violation is not None:
             return
-    pytest.fail(f"no history finds that {name}")
+    pytest.fail(f"no history detected the injected defect {name!r}")

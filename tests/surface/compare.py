@@ -26,7 +26,7 @@ def breaks(old: Mapping[str, str], new: Mapping[str, str]) -> Iterator[str]:
     for name in new.keys() - old.keys():
         command, needs, what = name.partition(" needs ")
         if needs and command in old:
-            yield f"narrowed: {command}: {what} is needed now"
+            yield f"narrowed: {command}: {what} is now required"
 
 
 def additions(old: Mapping[str, str], new: Mapping[str, str]) -> Iterator[str]:
@@ -48,7 +48,7 @@ def keywords(parameters: str) -> set[str]:
 def narrowed(old: str, new: str) -> Iterator[str]:
     """Yield the reasons why a call that matched the old parameters may not match the new ones."""
     if not new:
-        yield "it cannot be called now"
+        yield "no longer callable"
         return
     before, now = arguments(old), arguments(new)
     named = keywords(new)
@@ -60,7 +60,7 @@ def narrowed(old: str, new: str) -> Iterator[str]:
         if places[place : place + 1] != [each.arg] and not now.vararg and each.arg in named:
             yield f"{each.arg} is no longer parameter {place + 1}"
     for name in sorted(required(now) - required(before)):
-        yield f"{name} is needed now"
+        yield f"{name} is now required"
 
 
 def arguments(parameters: str) -> ast.arguments:

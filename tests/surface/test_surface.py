@@ -17,14 +17,18 @@ EXTENDED = BEFORE.replace("size=...", "size=..., colour=...") + "votequorum_ipc.
 
 
 def test_no_breaking_changes():
-    assert sorted(breaks(released(), present())) == [], "give it back, or an earlier name for it"
+    assert sorted(breaks(released(), present())) == [], (
+        "these changes break the released interface; restore each item, or keep its old name as an alias"
+    )
 
 
 def test_public_items_are_recorded():
     """Event streams are exempt, because it depends on timing which events they contain."""
     streams = ("json monitor", "json qdevice run")
     unrecorded = [item for item in additions(released(), public()) if not item.startswith(streams)]
-    assert unrecorded == [], "make these private, or record them with `python -m tests.surface`"
+    assert unrecorded == [], (
+        "unrecorded public items; make them private, or record them with `python -m tests.surface`"
+    )
 
 
 def test_new_names_and_parameters_are_detected():
@@ -38,7 +42,11 @@ def test_new_names_and_parameters_are_detected():
     ("line", "instead", "said"),
     [
         ("Thing(name, size=...)", "Thing(name)", "narrowed: votequorum_ipc.Thing: no parameter size"),
-        ("Thing(name, size=...)", "Thing(name, size)", "narrowed: votequorum_ipc.Thing: size is needed now"),
+        (
+            "Thing(name, size=...)",
+            "Thing(name, size)",
+            "narrowed: votequorum_ipc.Thing: size is now required",
+        ),
         ("Thing(name, size=...)", "Thing(size=..., name=...)", "name is no longer parameter 1"),
         ("quorum.quorate", "quorum.state", "removed: json status: quorum.quorate"),
         ("exit 2", "exit 1", "removed: votequorum-ipc status, not quorate: exit 2"),

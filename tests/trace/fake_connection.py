@@ -68,7 +68,7 @@ def until(tracer: Tracer, found: Callable[[list[Seen]], object]) -> list[Seen]:
         seen.extend(tracer.poll())
         return found(seen)
 
-    eventually(poll, otherwise=lambda: f"it is among {seen}")
+    eventually(poll, otherwise=lambda: f"the tracer reports the expected records; got {seen}")
     return seen
 
 

@@ -440,4 +440,4 @@ def test_type_stubs_are_up_to_date() -> None:
     pytest.importorskip("ruff")
     check = [sys.executable, "-m", "tools.wire_stubs", "--check"]
     run = subprocess.run(check, capture_output=True, text=True, cwd=ROOT)
-    assert (run.stdout, run.stderr, run.returncode) == ("", "", 0), "run: python -m tools.wire_stubs"
+    assert (run.stdout, run.stderr, run.returncode) == ("", "", 0), "outdated; run python -m tools.wire_stubs"

@@ -313,7 +313,7 @@ def main() -> None:
         )
     prefix = Path(arguments.corosync) if arguments.corosync else None
     if missing := prerequisites.missing(cells, prefix):
-        sys.exit("\n  ".join(["no cell was run; first:", *missing]))
+        sys.exit("\n  ".join(["no cell was run; do this first:", *missing]))
     arguments.directory.mkdir(parents=True, exist_ok=True)
     matrix = Matrix(arguments.directory.resolve(), prefix, arguments.workers, arguments.pytest)
     outcomes = [matrix.run(cell) for cell in cells]

@@ -367,7 +367,7 @@ def test_pipx_units_boot_with_separate_opt(guest: Guest) -> None:
     """)
     commands = documented("docs/installing.md", "pipx install --global")
     guest.run(f"pipx() {{ true; }}\n{commands}")
-    assert show(guest, EXPORTER, "ActiveState") == "inactive", "it must not start before its setup steps"
+    assert show(guest, EXPORTER, "ActiveState") == "inactive", "the exporter started before it was set up"
     guest.run(f"systemctl enable --no-reload {' '.join(UNITS)}")
     guest.reboot()
     assert [show(guest, unit, "ActiveState") for unit in UNITS] == ["active"] * len(UNITS)

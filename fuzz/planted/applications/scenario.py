@@ -52,7 +52,7 @@ def no_invariant(instances: Instances, cluster: SimulatedCluster) -> None:
 
 def single_leader(instances: Instances, cluster: SimulatedCluster) -> None:
     leaders = [app.node for app in instances.values() if app.is_active]
-    assert len(leaders) <= 1, f"nodes {leaders} all lead"
+    assert len(leaders) <= 1, f"nodes {leaders} are leaders at the same time"
 
 
 def lowest_node_leads(instances: Instances, cluster: SimulatedCluster) -> None:

@@ -146,7 +146,9 @@ class Member:
             if count == LAST:
                 self.finished.add(node)
             elif number == self.number:
-                assert count == self.returned, f"{self} got its message {count} instead of {self.returned}"
+                assert count == self.returned, (
+                    f"{self} received its own message {count}, expected {self.returned}"
+                )
                 self.returned += 1
 
     def __repr__(self) -> str:
@@ -267,9 +269,9 @@ def judge(members: Sequence[Member], lossy_merges: bool) -> None:
                     length = min(map(len, seen))
                     seen = [each[len(each) - length :] for each in seen]
                 assert seen[0] == seen[1], (
-                    f"{one} and {other} stayed in {ours.ring}, and saw different things"
+                    f"{one} and {other} stayed in {ours.ring}, but received different events"
                 )
             else:
                 common = {*ours.seen} & {*theirs.seen}
                 kept = [[key for key in piece.seen if key in common] for piece in (ours, theirs)]
-                assert kept[0] == kept[1], f"{one} and {other} saw another order in {ours.ring}"
+                assert kept[0] == kept[1], f"{one} and {other} disagree on the event order in {ours.ring}"

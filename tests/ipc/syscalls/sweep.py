@@ -94,7 +94,7 @@ class Subject:
                 message = await self._receive()
             if limit.cancelled_caught:
                 message, after = (
-                    {"outcome": ["hangs"], "text": f"not done within {SCENARIO_TIMEOUT:g} s"},
+                    {"outcome": ["hangs"], "text": f"timed out after {SCENARIO_TIMEOUT:g} s"},
                     before,
                 )
                 os.kill(pid, signal.SIGKILL)
@@ -123,7 +123,7 @@ class Subject:
         assert self._process.stdout
         while b"\n" not in self._buffer:
             more = await self._process.stdout.receive_some()
-            assert more, "the subject has ended"
+            assert more, "the process under test exited unexpectedly"
             self._buffer += more
         line, _, self._buffer = self._buffer.partition(b"\n")
         return json.loads(line)
