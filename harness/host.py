@@ -186,9 +186,7 @@ class Host:
     def _hear(self, key: str) -> int:
         line = self._answers.readline()
         if not line:
-            raise RuntimeError(
-                f"the process that holds the host's namespaces has died: {self._complaints.read_text().strip()}"
-            )
+            raise RuntimeError(f"the host's keeper process has died: {self._complaints.read_text().strip()}")
         return int(json.loads(line)[key])
 
     def _dismiss(self) -> None:
