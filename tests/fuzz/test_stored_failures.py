@@ -1,7 +1,6 @@
 """Failures that earlier releases stored still replay, and produce the same bytes.
 
-Each file in stored/ was written by that release's `failures.store`. Its first line is the SHA-256 of the
-bytes that the release computed from the case.
+stored/README.md describes the files.
 """
 
 import contextlib

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 VERSION_1 = Path(__file__).with_name("version-1.pcap")
-"""Written by release 98f369c0 while `corosync-quorumtool -e 1` ran."""
+"""A trace of `corosync-quorumtool -e 1` in format version 1, written by version 0.1.0 (commit 98f369c0)."""
 
 
 FIELDS = ("request", "answer", "data", "text")
