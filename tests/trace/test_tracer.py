@@ -6,14 +6,17 @@ import contextlib
 import errno
 import os
 import resource
+import select
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
 from harness.config import Config
 from harness.cref import CVotequorum
+from harness.host import ROOT
 from harness.skipping import skip_unavailable
 from harness.waiting import DEADLINE, eventually
 from votequorum_ipc.trace.messages import SeenCall, SeenEvent, Trouble
@@ -24,28 +27,52 @@ from .fake_connection import FakeConnection, connection_directory, until, with_l
 
 NOBODY = 65534
 
+SHORT_LIVED_CLIENT = """
+import sys
+from harness.cref import CVotequorum
+
+with CVotequorum() as votequorum:
+    sys.stdin.read()
+    votequorum.setexpected(1)
+"""
+
 
 def troubles(seen, words: str) -> list[Trouble]:
     return [each for each in seen if isinstance(each, Trouble) and words in each.text]
 
 
-@pytest.mark.real_root  # Without real-time priority, a busy machine makes the tracer miss short connections.
 def test_short_lived_client_is_identified(shm_daemon):
+    """The client connects, makes a call and exits between two polls.
+
+    We hold it until the helper process has opened its files, so scheduling can't affect the result.
+    """
+    argv = [sys.executable, "-c", SHORT_LIVED_CLIENT]
+    environment = {**os.environ, "PYTHONPATH": str(ROOT)}
+    eventually(lambda: not shm_daemon.connections(), otherwise="earlier connections are removed")
     with Tracer(shm_daemon.pid) as tracer:
         tracer.poll()
-        seen = []
-        # Even with real-time priority, a busy machine can occasionally make the tracer miss a connection. It
-        # must then report that. To the tracer, a missed connection looks like a refused one.
-        for _ in range(10):
-            shm_daemon.host.run(["corosync-quorumtool", "-e", "1"], check=True)
-            # Poll after each command, because only a few connections can be queued for the tracer.
-            seen += until(
-                tracer, lambda seen: with_layout(seen, SETEXPECTED) or troubles(seen, "was refused")
-            )
-    calls = with_layout(seen, SETEXPECTED)
-    assert len(calls) >= 5
-    assert {call.client.program.command for call in calls} == {"corosync-quorumtool -e 1"}
+        helper = select.poll()
+        helper.register(tracer._discovery._socket, select.POLLIN)
+        with subprocess.Popen(
+            shm_daemon.host.command(argv), stdin=subprocess.PIPE, env=environment
+        ) as client:
+            assert helper.poll(DEADLINE * 1000), "the helper process did not report the connection"
+        assert client.returncode == 0
+        eventually(lambda: not shm_daemon.connections(), otherwise="the client's files are removed")
+        seen = until(tracer, lambda seen: with_layout(seen, SETEXPECTED))
+    [call] = with_layout(seen, SETEXPECTED)
+    assert call.client.program.command == " ".join(argv)
     assert not any(each.error for each in seen if isinstance(each, SeenCall))
+
+
+def test_helper_has_realtime_priority():
+    """Without it, a busy machine makes the tracer miss connections that last only milliseconds."""
+    probe = "import os; os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(1))"
+    if subprocess.run([sys.executable, "-c", probe], capture_output=True, check=False).returncode:
+        pytest.skip("real-time scheduling is not available")
+    with Tracer(os.getpid()) as tracer:
+        tracer.poll()
+        assert os.sched_getscheduler(tracer._discovery._helper_pid) == os.SCHED_RR
 
 
 @pytest.mark.real_root
