@@ -14,7 +14,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from votequorum_ipc import CsError, Library, MessageError, QueueFull, TryAgain
-from votequorum_ipc.ipc import MAX_UNREAD_EVENT_BYTES, exchange
+from votequorum_ipc.ipc import exchange
 from votequorum_ipc.ipc.exchange import Exchange, PendingCall, Undo, Waiter
 
 OVERHEAD: Final = 48
@@ -431,7 +431,17 @@ def test_ipc_event_wakes_all_waiting_tasks() -> None:
 
 
 def test_unread_event_limit_is_8_mib() -> None:
-    assert MAX_UNREAD_EVENT_BYTES == 8 * 1024 * 1024
+    """Events may use exactly 8 MiB. One more byte closes the connection."""
+    event = bytes(1024 * 1024 - OVERHEAD)
+    it = subject()
+    for _ in range(8):
+        it.reports(event)
+    assert (it.error, it.wire.hung_up) == (None, 0)
+
+    it.take_event()
+    it.reports(event + b"x")
+    assert isinstance(it.error, QueueFull)
+    assert it.wire.hung_up == 1
 
 
 def test_event_overflow_keeps_queued_events(
