@@ -16,6 +16,40 @@ def os_error(code, path):
     return OSError(code, os.strerror(code), str(path))
 
 
+@pytest.fixture
+def direct_fds(monkeypatch):
+    """Maps each file descriptor of a lease file to whether it was opened with O_DIRECT."""
+    is_direct = {}
+
+    def recording_open(path, flags, *args, **kwargs):
+        # The real file system may not support the flag.
+        fd = real_open(path, flags & ~os.O_DIRECT, *args, **kwargs)
+        if "lease." in str(path):
+            is_direct[fd] = bool(flags & os.O_DIRECT)
+        else:
+            is_direct.pop(fd, None)
+        return fd
+
+    monkeypatch.setattr(os, "open", recording_open)
+    return is_direct
+
+
+def fail_call(monkeypatch, name, code, should_fail):
+    """Make a function of `os` fail after it has run, for some file descriptors. Return a list of those."""
+    real_call = getattr(os, name)
+    failures = []
+
+    def call(fd, *args):
+        result = real_call(fd, *args)
+        if should_fail(fd):
+            failures.append(fd)
+            raise os_error(code, fd)
+        return result
+
+    monkeypatch.setattr(os, name, call)
+    return failures
+
+
 @pytest.mark.parametrize("size", [0, 61, 4096, 100_000])
 async def test_record_of_any_size(tmp_path, size):
     """Direct I/O would require whole blocks."""
@@ -39,8 +73,38 @@ async def test_file_system_without_o_direct(tmp_path, monkeypatch):
     store = LeaseDirectory(tmp_path)
     assert await store.write(1, b"record")
     assert await store.read() == (1, b"record")
-    assert rejected == [os.O_WRONLY, os.O_RDONLY]
+    assert rejected == [os.O_WRONLY]
     assert list(tmp_path.iterdir()) == [tmp_path / "lease.1"]
+
+
+@pytest.mark.parametrize("call", ["read", "write", "fsync", "close"])
+async def test_server_keeps_o_direct(tmp_path, monkeypatch, direct_fds, call):
+    """A FUSE server such as GlusterFS never sees F_SETFL. If it buffers writes, it reports the error late."""
+    store = LeaseDirectory(tmp_path)
+    with monkeypatch.context() as patch:
+        failures = fail_call(patch, call, errno.EINVAL, direct_fds.get)
+        for number in (1, 2):
+            assert await store.write(number, b"record")
+            assert await store.read() == (number, b"record")
+        assert not await store.write(2, b"other")
+    assert len(failures) == 1
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["lease.1", "lease.2"]
+
+
+@pytest.mark.parametrize("code", [errno.EINVAL, errno.EIO, errno.ESTALE])
+async def test_outage_keeps_o_direct(tmp_path, monkeypatch, direct_fds, code):
+    """Without the flag, NFS would take delegations from then on."""
+    store = LeaseDirectory(tmp_path)
+    with monkeypatch.context() as patch:
+        fail_call(patch, "fsync", code, lambda fd: True)
+        with pytest.raises(OSError, match=os.strerror(code)):
+            await store.write(1, b"record")
+    assert not list(tmp_path.iterdir())
+
+    direct_fds.clear()
+    assert await store.write(1, b"record")
+    assert await store.read() == (1, b"record")
+    assert set(direct_fds.values()) == {True}
 
 
 async def test_record_has_default_mode(tmp_path):

@@ -39,9 +39,10 @@ class LeaseDirectory:
     The directory must already exist, below the file system's mount point. The mount point itself also exists
     while nothing is mounted, so a node could take a lease of its own there.
 
-    Writes must be visible to other nodes immediately. For NFS, use the mount options `noac,lookupcache=none`.
-    Avoid NFS 4.0, where the crash of one node blocks the others for about 100 seconds. The file system must
-    not depend on the quorum of this cluster, which rules out GFS2 and OCFS2.
+    The file system must meet the requirements of `LeaseStore`, and support hard links. It must not depend on
+    the quorum of this cluster, which rules out GFS2 and OCFS2. For NFS, use the mount options
+    `noac,lookupcache=none`. Avoid NFS 4.0, where the crash of one node blocks the others for about 100
+    seconds.
 
     Each operation runs in a worker thread, so that a hung file system does not block the event loop.
     """
@@ -50,6 +51,7 @@ class LeaseDirectory:
         self._directory = Path(directory)
         self._thread = threading.Thread()
         self._result: concurrent.futures.Future[Any] = concurrent.futures.Future()
+        self._supports_direct_io = True
 
     async def read(self) -> tuple[int, bytes] | None:
         """See `LeaseStore.read`."""
@@ -91,8 +93,9 @@ class LeaseDirectory:
     def _read(self) -> tuple[int, bytes] | None:
         newest = _newest_number(self._list())
         while newest is not None:
+            path = self._directory / f"lease.{newest}"
             try:
-                return newest, _read_file(self._directory / f"lease.{newest}")
+                return newest, self._without_delegation(partial(_read_file, path))
             except FileNotFoundError:
                 # Normally, a writer has removed this record since we listed the directory. If the record is
                 # still listed, as a dangling symlink would be, retrying won't help.
@@ -119,7 +122,7 @@ class LeaseDirectory:
         name = f"lease.{number}"
         temporary = f"{name}.{secrets.token_hex(8)}"
         try:
-            _write_file(temporary, record, dir_fd)
+            self._without_delegation(partial(_write_file, temporary, record, dir_fd))
             os.link(temporary, name, src_dir_fd=dir_fd, dst_dir_fd=dir_fd)
         except FileExistsError:
             return False
@@ -138,6 +141,25 @@ class LeaseDirectory:
                 _remove(file.string, dir_fd)
         return True
 
+    def _without_delegation(self, access_file: Callable[[int], T]) -> T:
+        """Call `access_file` with extra flags for open(2): O_DIRECT if possible, and otherwise none.
+
+        O_DIRECT makes Linux decline a delegation on NFS 4.1 and later. If a node dies with a delegation,
+        removing the file blocks until the server revokes it, about 100 s later.
+
+        Some file systems reject the flag when the file is opened. A FUSE server such as GlusterFS accepts it,
+        never learns that we have cleared it, and rejects the unaligned I/O. So we repeat the whole access.
+        """
+        if self._supports_direct_io:
+            try:
+                return access_file(os.O_DIRECT)
+            except OSError as error:
+                if error.errno != errno.EINVAL:
+                    raise
+        result = access_file(0)
+        self._supports_direct_io = False  # Only this success shows that the flag caused the error.
+        return result
+
     def _list(self) -> list[re.Match[str]]:
         """Return the parsed names of all records and temporary files."""
         matches = [_FILE_NAME.fullmatch(path.name) for path in self._directory.iterdir()]
@@ -152,17 +174,17 @@ def _newest_number(files: Iterable[re.Match[str]]) -> int | None:
     return max((int(file["number"]) for file in files if not file["temporary"]), default=None)
 
 
-def _read_file(path: Path) -> bytes:
+def _read_file(path: Path, extra_flags: int) -> bytes:
     data = b""
-    with _open_without_delegation(path, os.O_RDONLY) as fd:
+    with _open_file(path, os.O_RDONLY | extra_flags) as fd:
         while chunk := os.read(fd, _READ_SIZE):
             data += chunk
     return data
 
 
-def _write_file(name: str, data: bytes, dir_fd: int) -> None:
-    # O_EXCL would fail on the second attempt to open, because Linux creates a file before rejecting O_DIRECT.
-    with _open_without_delegation(name, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, dir_fd) as fd:
+def _write_file(name: str, data: bytes, dir_fd: int, extra_flags: int) -> None:
+    # We can't use O_EXCL, because a failed attempt with O_DIRECT leaves the file behind.
+    with _open_file(name, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | extra_flags, dir_fd) as fd:
         while data:
             written = os.write(fd, data)
             data = data[written:]
@@ -175,19 +197,10 @@ def _remove(name: str, dir_fd: int) -> None:
 
 
 @contextlib.contextmanager
-def _open_without_delegation(path: Path | str, flags: int, dir_fd: int | None = None) -> Iterator[int]:
-    """Open a file with O_DIRECT if possible, which makes Linux decline a delegation on NFS 4.1 and later.
-
-    If a node dies with a delegation, removing the file blocks until the server revokes it, about 100 s later.
-    """
+def _open_file(path: Path | str, flags: int, dir_fd: int | None = None) -> Iterator[int]:
+    fd = os.open(path, flags, 0o666, dir_fd=dir_fd)
     try:
-        fd = os.open(path, flags | os.O_DIRECT, 0o666, dir_fd=dir_fd)
-    except OSError as error:
-        if error.errno != errno.EINVAL:
-            raise
-        fd = os.open(path, flags, 0o666, dir_fd=dir_fd)
-    try:
-        fcntl.fcntl(fd, fcntl.F_SETFL, flags)  # Clear O_DIRECT, because it may require aligned I/O.
+        fcntl.fcntl(fd, fcntl.F_SETFL, flags & ~os.O_DIRECT)  # O_DIRECT may require aligned I/O.
         yield fd
     finally:
         os.close(fd)
