@@ -49,6 +49,21 @@ async def test_busy_service_returns_try_again():
     assert await ping(service) == CsErrorCode.TRY_AGAIN
 
 
+async def test_is_paused_for_follows_connected():
+    """A subclass may keep state for each client, and exempt a client from the service's pause."""
+
+    class Exempting(Ping):
+        paused = True
+
+        def connected(self, client):
+            self.is_exempt = {client: True}
+
+        def is_paused_for(self, client):
+            return not self.is_exempt[client]
+
+    assert await ping(Exempting()) == CsErrorCode.OK
+
+
 def test_registering_a_handler_requires_a_request_id():
     with pytest.raises(ValueError, match="no fixed id"):
         routes((request("any", None, "req_any"), Ping.ping))

@@ -13,6 +13,7 @@ import trio
 import trio.testing
 
 from votequorum_ipc import Access, MessageError
+from votequorum_ipc.daemon import listener
 from votequorum_ipc.daemon.services.cpg import CpgService
 from votequorum_ipc.node import token_probe
 from votequorum_ipc.qdevice import QuorumDevice, run_qdevice
@@ -98,6 +99,33 @@ async def test_other_votes_need_no_probe(cluster, probes):
             await device.cast(vote)
             assert (CAST in await flags(cluster)) is vote
     assert not probes
+
+
+@pytest.mark.parametrize("transport", ["shm", "socket"])
+@pytest.mark.parametrize("detection_delay", [False, True])
+async def test_yes_during_sync_with_slow_simulator(autojump_clock, monkeypatch, transport, detection_delay):
+    """A simulator in another thread or process can be preempted as soon as it has accepted a client."""
+    send_all = listener.send_all
+
+    async def send_and_let_client_run(*args):
+        await send_all(*args)
+        await trio.testing.wait_all_tasks_blocked()
+
+    options = {"transport": transport, "detection_delay": detection_delay}
+    async with (
+        simulated_cluster(2, device=DeviceConfig(), **options) as cluster,
+        QuorumDevice("device", address=cluster.address(1)) as one,
+        QuorumDevice("device", address=cluster.address(2)) as two,
+    ):
+        await one.cast(False)
+        await two.cast(False)
+        cluster.reform(1)
+        await one.cast(False, await one.next_view())
+        assert cluster.model.is_synchronising(1)
+
+        monkeypatch.setattr(listener, "send_all", send_and_let_client_run)
+        await one.cast(True)
+        assert CAST in await flags(cluster)
 
 
 # --- a lost token ---

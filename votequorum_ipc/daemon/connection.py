@@ -229,10 +229,7 @@ class ServerConnection:
         self._transport.check()
         self._responses.flush()
         self._events.flush()
-        level = _FLOW_PAUSED if self._is_paused() else _FLOW_OPEN
-        if level != self._flow_control:
-            self._transport.set_flow_control(level)
-            self._flow_control = level
+        self._set_flow_control(self._is_paused())
 
         remaining = MAX_BATCH
         while remaining > 0:
@@ -244,6 +241,12 @@ class ServerConnection:
                 return may_have_more
             remaining -= handled
         return True
+
+    def _set_flow_control(self, is_paused: bool) -> None:
+        level = _FLOW_PAUSED if is_paused else _FLOW_OPEN
+        if level != self._flow_control:
+            self._transport.set_flow_control(level)
+            self._flow_control = level
 
     def _handle_requests(self, limit: int) -> int:
         """Handle up to `limit` requests, and return how many there were."""
