@@ -23,6 +23,7 @@ import pytest
 import trio
 import trio.testing
 
+from examples.qdevice import redis_lease
 from examples.qdevice.http_endpoint import Endpoint
 from examples.qdevice.ping_gateway import ping_gateway
 from examples.qdevice.redis_lease import RedisStore
@@ -106,13 +107,13 @@ def witness() -> Iterator[Service]:
         thread.join()
 
 
-@pytest.fixture
-def redis(tmp_path: Path) -> Iterator[int]:
-    """Start a Redis server, and yield its port."""
+@contextlib.contextmanager
+def redis_server(directory: Path, settings: list[str]) -> Iterator[int]:
+    """Start a Redis server, yield its port, and then kill it."""
     require_program("redis-server", "redis-server")
     with socket.create_server(("127.0.0.1", 0)) as probe:
         port: int = probe.getsockname()[1]
-    options = ["--port", str(port), "--bind", "127.0.0.1", "--save", "", "--dir", str(tmp_path)]
+    options = ["--port", str(port), "--bind", "127.0.0.1", "--dir", str(directory), *settings]
     with subprocess.Popen(["redis-server", *options], stdout=subprocess.DEVNULL) as server:
 
         def answers() -> bool:
@@ -126,6 +127,13 @@ def redis(tmp_path: Path) -> Iterator[int]:
             yield port
         finally:
             server.kill()
+
+
+@pytest.fixture
+def redis(tmp_path: Path) -> Iterator[int]:
+    """The port of a Redis server that doesn't use the disk."""
+    with redis_server(tmp_path, ["--save", ""]) as port:
+        yield port
 
 
 # --- individual callbacks ---
@@ -278,6 +286,22 @@ async def test_invalid_redis_reply_raises(reply: bytes) -> None:
         with pytest.raises(OSError, match="reply from Redis"):
             await Lease(RedisStore("127.0.0.1", listener.socket.getsockname()[1]))(view(1))
         nursery.cancel_scope.cancel()
+
+
+@pytest.mark.extended
+async def test_lease_survives_redis_crash(tmp_path: Path) -> None:
+    """Redis has its defaults, except for the settings that the example advises."""
+    settings = []
+    for name, value in re.findall(r"`([\w-]+) (\w+)`", redis_lease.__doc__):
+        settings += [f"--{name}", value]
+    with redis_server(tmp_path, settings) as port:
+        store = RedisStore("127.0.0.1", port)
+        assert await Lease(store)(view(1))
+        record = await store.read()
+    with redis_server(tmp_path, settings) as port:
+        store = RedisStore("127.0.0.1", port)
+        assert await store.read() == record
+        assert not await Lease(store)(view(2))
 
 
 # --- split brain ---
