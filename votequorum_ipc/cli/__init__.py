@@ -24,7 +24,11 @@ _EXIT_PLUGIN_UNKNOWN: Final = 3
 
 
 def main() -> None:
-    """Run the command and exit with its status."""
+    """Run the command and exit with its status.
+
+    The process must exit afterwards, because a command can leave SIGTERM and other termination signals
+    ignored. To run a command from a program that keeps running, use a subprocess.
+    """
     _prepare_standard_streams()
     restore_signals()
     atexit.register(gc.freeze)  # searching all modules for garbage at exit would only waste time

@@ -36,7 +36,8 @@ class LeaseStore(Protocol):
     """Shared storage for a `Lease`.
 
     All nodes must use the same store. It only needs to keep the most recent record, but writes must be
-    durable: once the store has accepted a record, it must never revert to an older one.
+    durable: once the store has accepted a record, it must never revert to an older one. It must show a write
+    to all nodes immediately, and must never accept writes on both sides of a partition of its own servers.
     """
 
     async def read(self) -> tuple[int, bytes] | None:

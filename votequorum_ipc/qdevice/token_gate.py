@@ -6,6 +6,9 @@ ring (see `last_vote`). If the device is gone by then, an old yes never expires.
 The proof is a cpg join. On a slow ring, the join outlasts the round that started it, and lets a later round's
 yes through. While the nodes synchronize, corosync refuses joins, and no proof is needed: totem then uses a
 separate queue, whose messages precede the polls for any later ring.
+
+A join can still complete just after a fault, probably because the first node of an idle ring holds the token
+for `totem.hold`, and can then pass it on. See "Holding back a yes" in docs/reference/api/qdevice.md.
 """
 
 from __future__ import annotations
