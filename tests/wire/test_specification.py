@@ -83,12 +83,12 @@ def test_unclosed_marker_is_rejected() -> None:
 
 @pytest.mark.parametrize(("service", "document"), [("cfg", "cfg.md"), ("setup", "libqb-ipc.md")])
 def test_missing_markers_are_shown(service: str, document: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(generate, "SERVICES", {service: [request("ping", 99, "req_ping")]})
+    monkeypatch.setattr(generate, "SERVICES", {service: [request("dummy", 99, "req_dummy")]})
     table, example = generate.missing()
     assert table.startswith(f"protocol_specs/{document}: ")
-    assert table.endswith(f"\n<!-- layout: {service} / ping request -->\n<!-- /layout -->")
+    assert table.endswith(f"\n<!-- layout: {service} / dummy request -->\n<!-- /layout -->")
     assert example.startswith(f"protocol_specs/{document}: ")
-    assert example.endswith(f"\n<!-- frame: {service} / ping request / CASE -->\n<!-- /frame -->")
+    assert example.endswith(f"\n<!-- frame: {service} / dummy request / CASE -->\n<!-- /frame -->")
 
 
 @pytest.mark.parametrize(
@@ -96,5 +96,5 @@ def test_missing_markers_are_shown(service: str, document: str, monkeypatch: pyt
     [("", True), ("3.1.7", True), ("3.1.10", False), ("3.2.0", False), ("after 3.1.10", False)],
 )
 def test_frame_required_if_recordable(since: str, is_required: bool, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(generate, "SERVICES", {"cfg": [request("ping", 99, "req_ping", since=since)]})
+    monkeypatch.setattr(generate, "SERVICES", {"cfg": [request("dummy", 99, "req_dummy", since=since)]})
     assert any("frame" in problem for problem in generate.missing()) == is_required
