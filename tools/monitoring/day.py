@@ -128,4 +128,7 @@ def _lines(
         for sample in family.samples:
             labels = {**sample.labels, "job": "demo", "instance": name}
             inside = ",".join(f'{key}="{value}"' for key, value in labels.items())
-            yield family.name, f"{sample.name}{{{inside}}} {float(sample.value)} {time}\n"
+            value = sample.value
+            if sample.name == "ha_cluster_corosync_asked_timestamp_seconds":
+                value = time  # The collector reads the real clock.
+            yield family.name, f"{sample.name}{{{inside}}} {float(value)} {time}\n"

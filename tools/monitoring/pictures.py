@@ -6,25 +6,20 @@ expressions over them, and matplotlib (from the `bench` extra) draws each panel 
 
 from __future__ import annotations
 
-import contextlib
 import json
 import shutil
-import socket
-import subprocess
-import tempfile
-import urllib.parse
-import urllib.request
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 import trio
 
 from harness.host import ROOT
-from harness.waiting import eventually
 from tools.monitoring import day
 
 from .document import expressions
+from .replay import Prometheus, prometheus_with
 
 PICTURE: Final = ROOT / "docs" / "monitoring-day.svg"
 DASHBOARD: Final = json.loads((ROOT / "contrib" / "monitoring" / "dashboard.json").read_text())
@@ -48,52 +43,21 @@ Series = Sequence[tuple[str, Mapping[float, float]]]
 Query = Callable[[str], list[Any]]
 
 
-@contextlib.contextmanager
-def prometheus_with(text: str) -> Iterator[Query]:
-    """Run Prometheus on OpenMetrics data, and yield a function that queries the whole day."""
-    with tempfile.TemporaryDirectory() as directory, socket.create_server(("127.0.0.1", 0)) as free:
-        port: int = free.getsockname()[1]
-        free.close()
-        here = Path(directory)
-        (here / "day").write_text(text)
-        (here / "prometheus.yml").write_text("{}")
-        blocks = ["promtool", "tsdb", "create-blocks-from", "openmetrics", "--quiet", "day", "data"]
-        subprocess.run(blocks, cwd=here, check=True, stdout=subprocess.DEVNULL)
-        argv = ["prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data"]
-        argv += ["--storage.tsdb.retention.time=100y", f"--web.listen-address=127.0.0.1:{port}"]
-        with subprocess.Popen([*argv, "--log.level=error"], cwd=here) as process:
-            try:
-                yield _connect(port)
-            finally:
-                process.terminate()
-
-
-def _connect(port: int) -> Query:
-    def run_query(expression: str) -> list[Any]:
-        end = day.BEGIN + (day.STEPS - 1) * day.STEP
-        query = {"query": expression, "start": day.BEGIN, "end": end, "step": day.STEP}
-        url = f"http://127.0.0.1:{port}/api/v1/query_range?{urllib.parse.urlencode(query)}"
-        with urllib.request.urlopen(url, timeout=30) as response:
-            found: list[Any] = json.load(response)["data"]["result"]
-        return found
-
-    def ready() -> bool:
-        with contextlib.suppress(OSError):
-            return bool(run_query("ha_cluster_scrape_success"))
-        return False
-
-    eventually(ready, otherwise="Prometheus answers")
-    return run_query
+def _query_day(server: Prometheus, expression: str) -> list[Any]:
+    end = day.BEGIN + (day.STEPS - 1) * day.STEP
+    return server.query_range(expression, day.BEGIN, end, day.STEP)
 
 
 def series_of(query: Query, expression: str) -> Series:
     """Evaluate a dashboard expression over the day."""
     expression = expression.replace("$job", ".*").replace("$__rate_interval", f"{4 * day.STEP}s")
-    return [(_label(each["metric"]), _by_hour(each["values"])) for each in query(expression)]
+    series = [(_label(each["metric"]), _by_hour(each["values"])) for each in query(expression)]
+    return [(label, values) for label, values in series if values]
 
 
 def _by_hour(values: Sequence[Sequence[Any]]) -> dict[float, float]:
-    return {(float(time) - day.BEGIN) / 3600: float(value) for time, value in values}
+    """Omit negative values, which the stat panels map to a text such as "unknown"."""
+    return {(float(time) - day.BEGIN) / 3600: float(value) for time, value in values if float(value) >= 0}
 
 
 def _label(metric: Mapping[str, str]) -> str:
@@ -221,8 +185,8 @@ _PANELS: Final[Mapping[str, Callable[[Any, Series], None]]] = {
 def main() -> None:
     """Regenerate the image."""
     assert shutil.which("prometheus"), "prometheus is not installed"
-    with prometheus_with(trio.run(day.sample_metrics)) as query:
-        draw(query, PICTURE)
+    with prometheus_with(trio.run(day.sample_metrics)) as server:
+        draw(partial(_query_day, server), PICTURE)
 
 
 if __name__ == "__main__":
