@@ -63,10 +63,15 @@ def _describe_options(config: ClusterConfig, rules: Rules) -> Iterator[str]:
         if not feature.flag & rules.flags:
             continue
         name = feature.key
-        if feature.key == "wait_for_all" and config.wait_for_all is None:
-            name += " (implied by two_node)"
-        yield f"{name}: {feature.meaning.format(window=window, tie_breaker=tie_breaker)}"
-    if rules.config.last_man_standing:
+        meaning = feature.meaning.format(window=window, tie_breaker=tie_breaker)
+        if feature.key == "wait_for_all":
+            meaning = _unusual_wait_for_all(config, rules) or meaning
+            if config.wait_for_all is None:
+                name += " (implied by two_node)"
+        elif feature.key == "last_man_standing":
+            meaning = _unusual_last_man_standing(config, rules) or meaning
+        yield f"{name}: {meaning}"
+    if config.last_man_standing and not _unusual_last_man_standing(config, rules):
         if rules.tie_breaker is TieBreaker.NONE:
             yield "Without auto_tie_breaker, the last remaining node cannot stay quorate on its own."
         else:
@@ -79,13 +84,38 @@ def _describe_options(config: ClusterConfig, rules: Rules) -> Iterator[str]:
         )
 
 
+def _unusual_wait_for_all(config: ClusterConfig, rules: Rules) -> str | None:
+    """Describe wait_for_all if the expected votes, which it waits for, don't stand for all nodes."""
+    expected = rules.initial_expected_votes(0)
+    votes = [node.votes for node in config.nodes]
+    total = sum(votes) + (rules.device_votes or 0)
+    awaited = pluralize(expected, "vote")
+    if expected > total:
+        return f"after startup, a node waits for {awaited}, but the whole cluster only has {total}."
+    if len(votes) == 1 or total - min(votes) < expected:
+        return None
+    if rules.device_votes:
+        awaited += ", including the quorum device's"
+    return f"after startup, a node only waits for {awaited}, so it can be quorate before all nodes are up."
+
+
+def _unusual_last_man_standing(config: ClusterConfig, rules: Rules) -> str | None:
+    """Describe last_man_standing if it doesn't decide how few nodes can be quorate."""
+    if any(node.votes > 1 for node in config.nodes):
+        return "votequorum disables it as soon as it sees a node with more than one vote."
+    if rules.two_node or len(config.nodes) == 1:
+        window = config.last_man_standing_window / 1000
+        return f"when nodes fail, expected_votes is lowered after {window:g} s to match the remaining nodes."
+    return None
+
+
 def _warnings(config: ClusterConfig, rules: Rules) -> Iterator[str]:
     if rules.two_node and len(config.nodes) > 2:
         yield (
             f"two_node is meant for two nodes, but this cluster has {len(config.nodes)}. "
             "votequorum silently accepts this, and every partition of one or two nodes is quorate."
         )
-    if config.two_node and not rules.wait_for_all:
+    if rules.two_node and not rules.wait_for_all:
         yield "wait_for_all is off, so a node that starts alone is quorate immediately."
     if rules.config.last_man_standing and not rules.wait_for_all:
         yield (
@@ -111,13 +141,21 @@ def describe_ignored(config: ClusterConfig) -> list[str]:
         ignored.append("allow_downscale enables expected_votes_tracking")
     total = sum(node.votes for node in config.nodes)
     if config.expected_votes and config.expected_votes < total and not rules.expected_votes_tracking:
-        ignored.append(
-            f"expected_votes {config.expected_votes} is less than the {total} votes in the node list, so it "
-            f"stops applying as soon as the vote count exceeds {config.expected_votes}"
-        )
+        ignored.append(_describe_low_expected_votes(config, config.expected_votes, total))
     if rules.config.last_man_standing and any(node.votes > 1 for node in config.nodes):
         ignored.append("last_man_standing is disabled at run time because a node has more than one vote")
     return ignored
+
+
+def _describe_low_expected_votes(config: ClusterConfig, expected: int, total: int) -> str:
+    text = (
+        f"expected_votes {expected} is less than the {total} votes in the node list, so a node that has "
+        f"just started expects only {pluralize(expected, 'vote')} until it sees more"
+    )
+    cluster = HealthyCluster(config, DeviceKind.NONE)
+    if any(cluster.can_cold_start(members[:1]) for members in cluster.node_classes()):
+        text += "; a node that starts alone can be quorate"
+    return text
 
 
 def describe_device(kind: DeviceKind | None, config: ClusterConfig) -> list[str]:
