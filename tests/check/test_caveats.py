@@ -88,6 +88,7 @@ def test_counterexample_uses_usual_message_order(nodes: int, tie_breaker: TieBre
         (conf(2, *qnetd("lms")), None, "corosync-qnetd is reachable from all running nodes or from none"),
         (conf(2, *qnetd("lms")), None, "no node is paused"),
         (conf(2, *qnetd("2nodelms")), None, "assuming that corosync-qnetd is reachable"),
+        (conf(2, *qnetd("2nodelms")), None, "the tie-breaker node doesn't crash"),
         (conf(2, *CUSTOM), DeviceKind.LMS, "no node is paused"),
         (conf(2, *CUSTOM), None, "votes for the surviving nodes and never votes for two partitions"),
         (conf(2, *CUSTOM), DeviceKind.CARELESS, "votes for the surviving nodes)"),

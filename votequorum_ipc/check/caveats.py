@@ -107,7 +107,10 @@ def device_assumption(
 
     qnetd_assumption = _QNETD_ASSUMPTIONS.get(kind, "") if needs_exclusion else ""
     if kind is device_kind(config):
-        return qnetd_assumption
+        assumptions = [qnetd_assumption] if qnetd_assumption else []
+        if needs_vote and uses_2nodelms(config):
+            assumptions.append("the tie-breaker node doesn't crash; ffsplit is safer")
+        return ", and that ".join(assumptions)
     if kind is DeviceKind.NONE:
         return "the quorum device never votes"
     if cluster.device.is_qnetd:
