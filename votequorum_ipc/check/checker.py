@@ -24,6 +24,7 @@ from .healthy_cluster import HealthyCluster
 from .known_scenarios import try_known_scenarios
 from .proofs import ruled_out
 from .properties import BUILT_IN, SPLIT_BRAIN, Property
+from .qnetd_timeouts import describe_duration, interruption
 from .report import (
     BUILT_IN_NAMES,
     COLD_START,
@@ -95,6 +96,7 @@ def check(
     cluster = HealthyCluster(config, device, absent)
     analysis = FailureAnalysis(cluster)
     fatal_sets = analysis.fatal_sets()
+    crashes = analysis.up_to_two()
     isolations = analysis.isolations()
     cold_start = tuple(analysis.cold_start())
 
@@ -115,7 +117,7 @@ def check(
             verdict = _verdict_without_caveat(prop, search, operator, deadline) or verdict
         verdicts.append(verdict)
     if single_failure := _single_failure_verdict(cluster, [*fatal_sets, *isolations]):
-        verdicts.append(single_failure)
+        verdicts.append(_with_interruption(single_failure, cluster, crashes))
     verdicts.append(_cold_start_verdict(cluster, cold_start, analysis))
     verdicts.append(_memory_verdict(cluster, analysis))
 
@@ -129,7 +131,7 @@ def check(
         device=None if cluster.device is None else cluster.device.kind,
         in_words=tuple(describe_rules(config)),
         ignored=tuple(describe_ignored(config)),
-        failures=(*analysis.up_to_two(), *isolations),
+        failures=(*crashes, *isolations),
         fatal_sets=tuple(fatal_sets),
         cold_start=cold_start,
         verdicts=tuple(verdicts),
@@ -279,6 +281,18 @@ def _single_failure_verdict(cluster: HealthyCluster, failures: Sequence[Failure]
             components.append(name_equivalent_nodes(failure.nodeids, cluster.node_classes()))
     text = f"single points of failure: {'; '.join(dict.fromkeys(components))}"
     return Verdict(ONE_FAILURE, meaning, Reachability.HAPPENS, text, is_bad=True, stories=(fatal[0].story,))
+
+
+def _with_interruption(verdict: Verdict, cluster: HealthyCluster, failures: Sequence[Failure]) -> Verdict:
+    """Qualify the verdict on single failures if corosync-qnetd can vote too late."""
+    seconds = max((interruption(cluster, failure) for failure in failures if failure.size == 1), default=0)
+    if not seconds or verdict.outcome is not Reachability.CANNOT_HAPPEN:
+        return verdict
+    text = (
+        f"{verdict.text}; a crash can interrupt quorum {describe_duration(cluster.config, seconds)}, "
+        "because sync_timeout expires before corosync-qnetd votes"
+    )
+    return replace(verdict, text=text, interruption=seconds)
 
 
 def _cold_start_verdict(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from .descriptions import name_equivalent_nodes, name_nodes
 from .failures import Failure
 from .healthy_cluster import HealthyCluster
+from .qnetd_timeouts import describe_duration, interruption
 from .report import Report
 
 
@@ -38,6 +39,8 @@ class FailureText:
             return "quorum is lost"
         if self.is_split_brain(failure):
             return "both sides keep quorum (split brain)"
+        if seconds := interruption(self._cluster, failure):
+            return f"quorum can be interrupted {describe_duration(self._cluster.config, seconds)}"
         if failure.cut_off and self._device_picks_survivor(failure.nodeids, others):
             return "the side with the device's vote keeps quorum"
         if failure.goes_on == failure.nodeids:
@@ -49,6 +52,10 @@ class FailureText:
         if len(others) == 1:
             return "the other node keeps quorum"
         return "the other nodes keep quorum"
+
+    def is_interruption(self, failure: Failure) -> bool:
+        """Return whether the survivors can lose quorum because corosync-qnetd votes too late."""
+        return interruption(self._cluster, failure) > 0
 
     def _device_picks_survivor(self, *sides: tuple[int, ...]) -> bool:
         """Return whether the vote would make either side quorate, and the device's choice is unknown."""

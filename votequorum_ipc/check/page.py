@@ -15,7 +15,7 @@ from .descriptions import WARNING_PREFIX, describe_device
 from .diagram import layout_step
 from .failure_text import FailureText
 from .plot import plot
-from .report import EXIT_OK, EXIT_PROBLEM, Reachability, Report, Verdict, is_problem, title
+from .report import EXIT_OK, EXIT_PROBLEM, Reachability, Report, Verdict, has_interruption, is_problem, title
 from .scenario import collapse_starts, describe_state
 
 
@@ -82,7 +82,7 @@ def _escape_control_characters(value: object) -> object:
 
 
 def _summary_class(report: Report) -> str:
-    if report.exit_code == EXIT_OK:
+    if report.exit_code == EXIT_OK and not has_interruption(report):
         return "good"
     if report.exit_code == EXIT_PROBLEM:
         return "bad"
@@ -94,6 +94,6 @@ def _verdict_class(verdict: Verdict) -> str:
         return "note"
     if verdict.outcome is Reachability.HAPPENS:
         return "bad"
-    if verdict.outcome is Reachability.CANNOT_HAPPEN:
+    if verdict.outcome is Reachability.CANNOT_HAPPEN and not verdict.interruption:
         return "good"
     return "inconclusive"

@@ -11,6 +11,7 @@ from ..cluster import ClusterConfig, Rules
 from .devices import DeviceKind
 from .failures import Failure
 from .properties import BUILT_IN, FLAPPING, SPLIT_BRAIN, STUCK
+from .qnetd_timeouts import describe_duration
 from .scenario import Story
 from .search import Stopped
 from .successors import Reach
@@ -98,6 +99,8 @@ class Verdict:
             this empty.
         caveat: Why real daemons might not reproduce the counterexample, or "" if they can. With a caveat, the
             outcome is still `HAPPENS`, but the `answer` is "possible".
+        interruption: Roughly how many seconds too late corosync-qnetd can vote, or 0. A late vote interrupts
+            quorum. The outcome is then still `CANNOT_HAPPEN`, but the `answer` is "depends on timing".
     """
 
     name: str
@@ -109,12 +112,15 @@ class Verdict:
     not_looked_at: tuple[str, ...] = ()
     remedies: tuple[Remedy, ...] = ()
     caveat: str = ""
+    interruption: float = 0.0
 
     @property
     def answer(self) -> str:
         """The outcome as a short label. Informational properties use "yes" and "no"."""
         if self.caveat:
             return "possible"
+        if self.interruption:
+            return "depends on timing"
         if not self.is_bad:
             if self.outcome is Reachability.HAPPENS:
                 return "yes"
@@ -126,6 +132,11 @@ class Verdict:
 def is_problem(verdict: Verdict) -> bool:
     """Return whether this verdict means that the check found a problem."""
     return verdict.is_bad and verdict.outcome is Reachability.HAPPENS
+
+
+def has_interruption(report: Report) -> bool:
+    """Return whether a single failure can interrupt quorum. This doesn't affect the exit code."""
+    return any(verdict.interruption for verdict in report.verdicts)
 
 
 def summarize_problem(name: str) -> str:
@@ -263,7 +274,12 @@ class Report:
             return "a single node"
         if is_fragile:
             return summarize_problem(ONE_FAILURE)
-        return "survives any single failure"
+        summary = "survives any single failure"
+        for verdict in self.verdicts_on(ONE_FAILURE):
+            if verdict.interruption:
+                duration = describe_duration(self.config, verdict.interruption)
+                summary += f", but a crash can interrupt quorum {duration}"
+        return summary
 
     def verdicts_on(self, name: str, outcome: Reachability | None = None) -> list[Verdict]:
         """Return the verdicts for the property `name`, optionally filtered by outcome."""

@@ -54,6 +54,24 @@ def test_options_are_read_from_daemon(
     assert (found, report["running"]["quorate"]) == (code, False)
 
 
+@pytest.mark.parametrize(("timeout", "warns"), [(None, False), (40_000, True)])
+def test_qnetd_timeouts_are_checked(start_daemon: StartDaemon, timeout: int | None, warns: bool) -> None:
+    device = Device(timeout=timeout, options={"host": "127.0.0.1"})
+    code, report = checked(start_daemon(Config(nodes=TWO, device=device)))
+    assert code == 0
+    assert any("sync_timeout" in warning for warning in report["warnings"]) is warns
+    assert ("interrupt quorum" in report["summary"]) is warns
+
+
+@pytest.mark.parametrize("expected_votes", [1, 2])
+def test_wait_for_all_matches_lone_node(start_daemon: StartDaemon, expected_votes: int) -> None:
+    config = Config(nodes=TWO, quorum={"wait_for_all": 1, "expected_votes": expected_votes})
+    _, report = checked(start_daemon(config))
+    is_quorate = report["running"]["quorate"]
+    assert any("before all nodes are up" in rule for rule in report["rules"]) is is_quorate
+    assert any("starts alone can be quorate" in line for line in report["ignored"]) is is_quorate
+
+
 def reload(daemon: Daemon, quorum: dict[str, Any]) -> None:
     config = replace(daemon.config, quorum=quorum)
     (daemon.directory / "corosync.conf").write_text(config.render(daemon.directory / "state"))

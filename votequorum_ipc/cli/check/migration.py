@@ -10,6 +10,7 @@ import click
 from ...check import Report
 from ...check.descriptions import name_nodes
 from ...check.migration import Plan, Step, plan_migration, restart_warnings
+from ...check.qnetd_timeouts import timeout_warning
 from ...check.report import BUILT_IN_NAMES, EXIT_INCONCLUSIVE, EXIT_OK, EXIT_PROBLEM
 from ..common import print_json, printable
 from .inputs import load_property, read_file
@@ -29,6 +30,8 @@ def report_migration(old_file: Path, options: Options) -> int:
     plan = plan_migration(old.conf, new.conf)
     old_report, new_report = check_all([old, new], properties, options, find_remedies=False)
     warnings = [*plan.warnings, *restart_warnings(old.conf, new.conf)]
+    if warning := timeout_warning(new_report.config, new_report.device):
+        warnings.append(f"with the new file, {warning}")
     status, reason = _exit_status(plan, old_report, new_report, options.accepted)
     locked_out = sorted(set(new.conf.absent).difference(old.conf.absent))
     if locked_out and status != EXIT_PROBLEM:

@@ -12,6 +12,7 @@ import click
 from ...check import Bounds, DeviceKind, Property, Report, Stopped, check
 from ...check.availability import Estimate
 from ...check.qdevice_keys import device_kind, startup_error, unchecked_device_settings
+from ...check.qnetd_timeouts import timeout_warning
 from ...check.remedies import with_remedies
 from ...check.report import (
     EXIT_INCONCLUSIVE,
@@ -49,6 +50,8 @@ class Result:
         warnings = list(conf.warnings)
         if error := startup_error(conf.cluster):
             warnings.append(f"corosync-qdevice would fail to start: {error}")
+        if warning := timeout_warning(conf.cluster, self.report.device):
+            warnings.append(warning)
         if self.source.status is not None:
             warnings.extend(runtime_changes(conf.cluster, self.source.status))
         return warnings

@@ -13,7 +13,7 @@ from rich.text import Text
 from ...check import Reachability, Report, Stopped, Story, Verdict
 from ...check.descriptions import WARNING_PREFIX, describe_device
 from ...check.failure_text import FailureText
-from ...check.report import EXIT_INCONCLUSIVE, EXIT_OK, EXIT_PROBLEM, is_problem, title
+from ...check.report import EXIT_INCONCLUSIVE, EXIT_OK, EXIT_PROBLEM, has_interruption, is_problem, title
 from ...check.scenario import collapse_starts, describe_state
 from ..common import print_json, printable
 from ..common.tables import rendered
@@ -27,6 +27,8 @@ _OUTCOME_STYLES: Final = {
     Reachability.NOT_WITHIN: "yellow",
     Reachability.UNSETTLED: "bold yellow",
 }
+
+_INTERRUPTION_STYLE: Final = "bold yellow"
 
 # These limits only apply to the text report. The JSON and HTML reports list everything.
 _MAX_FAILURE_ROWS: Final = 24
@@ -66,7 +68,10 @@ def _full_report(result: Result, accepted: Collection[str]) -> Iterator[_Rendera
     rule_warnings = [rule for rule in report.in_words if rule.startswith(WARNING_PREFIX)]
     rules = [rule for rule in report.in_words if rule not in rule_warnings]
 
-    yield Text(report.summary, _SUMMARY_STYLES[report.exit_code])
+    style = _SUMMARY_STYLES[report.exit_code]
+    if report.exit_code == EXIT_OK and has_interruption(report):
+        style = _INTERRUPTION_STYLE
+    yield Text(report.summary, style)
     yield ""
     yield from _section("Warnings", [*rule_warnings, *result.warnings, *report.ignored])
     yield from _failure_table(report)
@@ -124,7 +129,10 @@ def _failure_table(report: Report) -> Iterator[_Renderable]:
     table.add_column("Result")
     for failure in report.failures[:_MAX_FAILURE_ROWS]:
         is_bad = failure.is_fatal or describe.is_split_brain(failure)
-        result = Text(describe.result(failure), "bold red" if is_bad else "green")
+        style = "bold red" if is_bad else "green"
+        if describe.is_interruption(failure):
+            style = _INTERRUPTION_STYLE
+        result = Text(describe.result(failure), style)
         table.add_row(f"  {describe.event(failure)}", result)
     yield table
     if len(report.failures) > _MAX_FAILURE_ROWS:
@@ -139,6 +147,8 @@ def _failure_table(report: Report) -> Iterator[_Renderable]:
 
 def _verdict(verdict: Verdict, accepted: Collection[str]) -> Iterator[_Renderable]:
     style = _OUTCOME_STYLES[verdict.outcome] if verdict.is_bad else "cyan"
+    if verdict.interruption:
+        style = _INTERRUPTION_STYLE
     yield Text.assemble((printable(title(verdict.name)), "bold"), ": ", (verdict.answer, style))
     if verdict.outcome is not Reachability.CANNOT_HAPPEN and verdict.is_bad:
         yield f"  meaning: {printable(verdict.meaning)}"
