@@ -15,7 +15,7 @@ from harness.config import Config, Device
 from harness.host import ROOT
 from harness.markdown import code_blocks
 from harness.waiting import DEADLINE, eventually
-from tests.check.configurations import conf
+from tests.check.configurations import conf, run, write
 from tests.qdevice.support import CAST, REGISTERED
 from votequorum_ipc.blocking import Votequorum
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
@@ -66,6 +66,17 @@ def test_example_unit_withdraws_vote_on_stop(start_daemon, tmp_path: Path) -> No
                 assert not vq.getinfo().flags & (CAST | REGISTERED)
         finally:
             process.kill()
+
+
+@pytest.mark.parametrize("algorithm", ["ffsplit", "lms"])
+def test_sbd_timeouts_suit_qnetd(algorithm: str, tmp_path: Path) -> None:
+    section = TEXT.partition("### With corosync-qdevice")[2].partition("###")[0]
+    timeouts = re.findall(r"`(\w*timeout: \d+)`", section)
+    assert timeouts
+    net = ["net {", "host: q", f"algorithm: {algorithm}", "}"]
+    result = run(write(tmp_path, conf(2, "device {", "model: net", "votes: 1", *timeouts, *net, "}")))
+    assert result.exit_code == 0
+    assert "Warnings" not in result.stdout
 
 
 @pytest.mark.parametrize("section", [SBD_SECTION, PROXMOX_SECTION], ids=["sbd", "Proxmox"])
