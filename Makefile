@@ -15,7 +15,7 @@
 # Measurements and documentation:
 #
 # make coverage      run the tests and check their branch coverage; the report is in build/coverage/html/
-# make bench         measure the figures of docs/performance.md and update its main table
+# make bench         measure the figures of docs/performance.md and update its generated tables
 # make pages         check the documentation with Sphinx, without writing the site
 # make man           build only the man pages; a wheel built afterwards includes them
 # make pictures      redraw the pictures in docs/monitoring.md
