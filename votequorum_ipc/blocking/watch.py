@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import threading
 from collections.abc import Collection, Iterator
+from functools import partial
 from typing import Self
 
 from .._runtime.blocking_backend import RunLock, close_blocking, run_blocking
@@ -15,6 +16,7 @@ from ..errors import Timeout
 from ..ipc import Address
 from ..node.follow import cluster_status as async_cluster_status
 from ..node.liveness import GRACE_PERIOD
+from ..node.pending import PendingDecision, track_pending
 from ..node.watch import DEFAULT_TIMEOUT
 from ..node.watch import PATIENCE as PATIENCE
 from ..node.watch import QuorumWatcher as AsyncQuorumWatcher
@@ -30,12 +32,18 @@ def cluster_status(
     See `votequorum_ipc.cluster_status` for `address`, `server_uids` and the other possible errors.
 
     Raises:
-        Timeout: If the call takes longer than `timeout` seconds.
+        Timeout: If the call takes longer than `timeout` seconds. If corosync reports that a quorum decision
+            is pending, the message lists the possible causes.
     """
-    return run_blocking(async_cluster_status(address, server_uids=server_uids), timeout, None, _no_status)
+    with track_pending() as pending:
+        query = async_cluster_status(address, server_uids=server_uids)
+        return run_blocking(query, timeout, None, partial(_no_status, pending))
 
 
-def _no_status(timeout: float, _: str) -> Timeout:
+def _no_status(pending: PendingDecision, timeout: float, _: str) -> Timeout:
+    error = pending.timeout_error(timeout)
+    if error is not None:
+        return error
     return Timeout(
         f"corosync did not respond within {timeout:g} s; it is hung, stopped, or still deciding quorum"
     )
@@ -114,7 +122,8 @@ class QuorumWatcher(Iterator[QuorumView]):
         """
         if timeout is not None:
             timeout = max(timeout, GRACE_PERIOD)
-        return run_blocking(self._watcher._current(threading.get_ident()), timeout, self._lock, _no_status)
+        explain = partial(_no_status, self._watcher._poller.pending)
+        return run_blocking(self._watcher._current(threading.get_ident()), timeout, self._lock, explain)
 
     def close(self) -> None:
         """Close all connections. Pending calls raise `BadHandle`. Safe to call from a signal handler."""

@@ -7,5 +7,6 @@
 - `watch` turns the results into views. It relies on `sharing` to let concurrent callers share a query,
   and on `handover` to decide which view the iterating task gets.
 - `overview` adds links and statistics.
+- `pending` lets a timeout report that a quorum decision was pending.
 - `explain`, `notices`, `json_values` and `serialize` format the results as text and as JSON.
 """

@@ -59,6 +59,7 @@ from .announced import STATUS_KEYS, Announced
 from .explain import is_failure, why_undecided
 from .failover import TIMEOUT_KEYS, TIMEOUT_PREFIXES, FailoverTimes
 from .nodelist import PREFIX
+from .pending import CONFIRM_INTERVAL, PendingDecision, tracked_pending
 from .ring_check import RingCheck
 from .services import ATTEMPT_TIMEOUTS, ReconnectBackoff, Services
 
@@ -100,9 +101,12 @@ class Follower:
         services: The node's shared connections. We read statistics through them, and use the same address and
             `server_uids` for our own connections.
         record: Called with each change that happens after the first status was read.
+        pending: Where to record a pending quorum decision.
     """
 
-    def __init__(self, services: Services, record: Callable[[Change], None]) -> None:
+    def __init__(
+        self, services: Services, record: Callable[[Change], None], pending: PendingDecision | None = None
+    ) -> None:
         self.services = services
         self.inconsistent = False
         """Whether the responses to the last query contradicted each other."""
@@ -114,6 +118,7 @@ class Follower:
         """Whether notifications arrived while `poll` was reading its last status with a pending decision."""
         self.ring_check = RingCheck(services)
         self._record = record
+        self._pending = pending or PendingDecision()
         self._announced: Announced
         self._has_quorum_model_1 = False
         self._connections = contextlib.AsyncExitStack()
@@ -375,7 +380,7 @@ class Follower:
             if self.is_superseded:
                 continue
             if self._announced.undecided:
-                await self.wait(remaining)
+                await self.wait(min(remaining, CONFIRM_INTERVAL))
                 continue
             # No notification announces the return of the token.
             retries += 1
@@ -407,11 +412,13 @@ class Follower:
         with move_on_after_silence(deferred_after) as scope:
             status = await self._attempt(max_age)
             if status is not None:
+                self._pending.clear()
                 return status
         self._undecided_since = min(self._undecided_since, started_at)
         # We also get here if corosync is hung. In that case the next call blocks too, so we won't wrongly
         # report that a decision is pending.
         status = await self._read_undecided()
+        self._pending.record(status)
         self._is_deferring = scope.cancelled_caught
         self.is_superseded = self._announced.count > count_before_attempt
         return status
@@ -576,7 +583,7 @@ async def open_follower(
     """Open a follower with its own `Services`, for one-shot queries."""
     async with (
         contextlib.aclosing(Services(address, server_uids)) as services,
-        contextlib.aclosing(Follower(services, record)) as follower,
+        contextlib.aclosing(Follower(services, record, tracked_pending())) as follower,
     ):
         await follower.connect()
         yield follower

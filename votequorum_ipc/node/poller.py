@@ -18,6 +18,7 @@ from ..types import Change, ClusterStatus, Connected, Lost, RingId
 from .failover import FailoverTimes
 from .follow import TOO_LATE, Follower
 from .liveness import Liveness
+from .pending import PendingDecision
 from .services import Reconnecting, Services
 
 
@@ -36,6 +37,7 @@ class Poller:
     ) -> None:
         self.queried_at = 0.0
         """When the latest query started, as a `boottime` value."""
+        self.pending = PendingDecision()
         self._services = services
         self._record = record
         self._liveness = Liveness(timeout, decision_timeout, suspended())
@@ -224,7 +226,7 @@ class Poller:
         """Connect a follower, continuing where an earlier query has stopped."""
         if self._connecting is not None and self._connecting.is_disconnected():
             await self._stop_connecting()
-        follower = self._connecting or Follower(self._services, self._record)
+        follower = self._connecting or Follower(self._services, self._record, self.pending)
         self._connecting = follower
         try:
             await follower.connect()
@@ -324,6 +326,7 @@ class Poller:
 
     def _record_loss(self, error: CsError) -> None:
         self._liveness.on_loss()
+        self.pending.clear()
         self._connected = False
         if type(error) is not type(self._connection_error):
             self._record(Lost(error))

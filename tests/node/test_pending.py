@@ -1,0 +1,73 @@
+"""Checks that a timeout distinguishes a pending quorum decision from a daemon that doesn't respond."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+
+import pytest
+import trio
+import trio.testing
+
+from harness.waiting import eventually
+from votequorum_ipc import Timeout, blocking, cluster_status
+from votequorum_ipc.node.follow import open_follower
+from votequorum_ipc.node.pending import track_pending
+from votequorum_ipc.testing import DeviceConfig, simulated_cluster, simulated_cluster_in_thread
+
+TOKEN_AGE = "stats.srp.time_since_token_last_received"
+
+
+@pytest.fixture
+def undecided_address() -> Iterator[str]:
+    with simulated_cluster_in_thread(2) as cluster:
+        cluster.set_statistic(1, TOKEN_AGE, 9000)
+        yield cluster.address(1)
+
+
+def _assert_blames_decision(call: Callable[[], object]) -> None:
+    """On a busy machine, a call can time out before the first response, so retry it."""
+
+    def message() -> str:
+        with pytest.raises(Timeout) as raised:
+            call()
+        return str(raised.value)
+
+    eventually(lambda: message().startswith("timed out after 0.3 s; a quorum decision"), otherwise=message)
+
+
+def test_blocking_status(undecided_address: str) -> None:
+    _assert_blames_decision(lambda: blocking.cluster_status(undecided_address, timeout=0.3))
+
+
+def test_blocking_watcher(undecided_address: str) -> None:
+    with blocking.watch_quorum(undecided_address, patience=None) as watcher:
+        _assert_blames_decision(lambda: watcher.current(timeout=0.3))
+
+
+async def test_hang_while_pending(autojump_clock: trio.testing.MockClock) -> None:
+    """corosync sends no notifications while it waits for a device, just as if it were hung."""
+    async with simulated_cluster(2, device=DeviceConfig()) as cluster, await cluster.connect(1) as device:
+        await device.qdevice_register("silent")
+        await device.qdevice_poll("silent", 1, (await cluster_status(cluster.address(1))).ring_id)
+        with track_pending() as pending:
+            async with open_follower(cluster.address(1)) as follower, trio.open_nursery() as nursery:
+                cluster.kill(2)
+                nursery.start_soon(follower.read)
+                await trio.sleep(10)
+                assert "device has not voted" in str(pending.timeout_error(10))
+                cluster.pause(1)
+                await trio.sleep(3)
+                assert pending.timeout_error(13) is None
+                nursery.cancel_scope.cancel()
+
+
+async def test_decision_clears_report(autojump_clock: trio.testing.MockClock) -> None:
+    async with simulated_cluster(2) as cluster:
+        cluster.set_statistic(1, TOKEN_AGE, 9000)
+        with track_pending() as pending:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(cluster_status, cluster.address(1))
+                await trio.sleep(1)
+                assert pending.timeout_error(1) is not None
+                cluster.reform(1)
+            assert pending.timeout_error(1) is None
