@@ -14,6 +14,7 @@ from ..._runtime.backend import move_on_after
 from ..._runtime.blocking_backend import run_blocking
 from ...errors import CsError, InvalidParam, Timeout
 from ...ipc import Address, sibling
+from ...node.pending import track_pending
 from ...votequorum import Votequorum
 from .reporting import fail
 
@@ -34,8 +35,11 @@ def run_without_loop(main: Coroutine[Any, Any, T], *, as_json: bool, timeout: fl
 
 
 async def _with_timeout(main: Coroutine[Any, Any, T], seconds: float) -> T:
-    with move_on_after(seconds):
+    with track_pending() as pending, move_on_after(seconds):
         return await main
+    error = pending.timeout_error(seconds)
+    if error is not None:
+        raise error
     advice = "Check its log"
     context = click.get_current_context(silent=True)
     if context is not None and "timeout" in context.params:
