@@ -262,7 +262,7 @@ def _almost_valid(draw: st.DrawFn, frames: st.SearchStrategy[Frame]) -> AlmostVa
     frame = draw(frames)
     data = frame.data
     sites: dict[Lie, list[Site]] = {Lie.LENGTH: []}
-    for site in mutation_sites(frame.layout, data):
+    for site in mutation_sites(frame.layout, data, abridged=True):
         sites.setdefault(site.kind, []).append(site)
 
     # Choose the kind of mutation first, and then the place to apply it. Most fields are plain integers, so if
@@ -278,7 +278,11 @@ def _almost_valid(draw: st.DrawFn, frames: st.SearchStrategy[Frame]) -> AlmostVa
         if length == len(data):
             length += 1
         return AlmostValid(frame, kind, "length", length)
-    site = draw(st.sampled_from(sites[kind]))
+    candidates = sites[kind]
+    if any(site.is_in_list for site in candidates):
+        # Visiting every item of a long list is slow, so we only do that if an item can be chosen.
+        candidates = [site for site in mutation_sites(frame.layout, data) if site.kind is kind]
+    site = draw(st.sampled_from(candidates))
     original = data[site.start : site.start + site.size]
     value = draw(replacements(kind, site.size, site.format))
     if kind is Lie.COUNT and site.format and draw(st.booleans()):

@@ -12,12 +12,14 @@ from typing import Final, NamedTuple
 import construct as c
 
 from ..wire import Layout
-from ..wire.fields import CharArray, CountOf, MarName, unnamed
+from ..wire.fields import CharArray, CountOf, unnamed
 from ..wire.header_names import HeaderNames
 from ..wire.parts import Piece, pieces
 from .constructs import count_field_names, is_prefixed_array
 
 _FLOAT_CODES: Final = "efd"
+_STRINGS: Final = (CharArray, c.StringEncoded)
+_NUMBER_WRAPPERS: Final = (c.Adapter, c.Const, c.Default, c.Rebuild, CountOf)
 
 
 class Lie(enum.Enum):
@@ -52,15 +54,22 @@ class Site(NamedTuple):
     format: str = ""
     """The `struct` format string if these bytes hold an integer, or "" if they don't."""
 
+    @property
+    def is_in_list(self) -> bool:
+        """Whether the site is named after an item of a list, as in "node_list[0].nodeid"."""
+        return "[" in self.name
 
-def mutation_sites(layout: Layout, data: bytes) -> Iterator[Site]:
-    """Yield the mutation sites of a valid message, in order."""
-    fields = list(pieces(layout.construct, data))
+
+def mutation_sites(layout: Layout, data: bytes, *, abridged: bool = False) -> Iterator[Site]:
+    """Yield the mutation sites of a valid message, in order.
+
+    The message is parsed lazily, so finding a site in front of a long list is cheap. `abridged` skips
+    repeated items, as in `pieces`, but every kind of site still appears.
+    """
     counts = count_field_names(layout.construct)
-    name_lengths = {f"{piece.name}.length" for piece in fields if isinstance(piece.field, MarName)}
     previous = ""
-    for piece in fields:
-        if piece.name in name_lengths:
+    for piece in pieces(layout.construct, data, abridged=abridged):
+        if piece.is_name_length:
             yield Site(piece.name, Lie.TERMINATOR, piece.start, piece.size, piece.field.fmtstr)
         elif piece.name:
             yield from _sites_of(piece, layout._header, is_count=piece.name.rpartition(".")[2] in counts)
@@ -73,7 +82,7 @@ def _sites_of(piece: Piece, header: HeaderNames, *, is_count: bool) -> Iterator[
     field = piece.field
     if prefix := _length_prefix(field):
         yield Site(piece.name, Lie.COUNT, piece.start, prefix.length, prefix.fmtstr)
-    elif isinstance(field, CharArray | c.StringEncoded):
+    elif isinstance(field, _STRINGS):
         if piece.size:
             yield Site(piece.name, Lie.TERMINATOR, piece.start, piece.size)
     elif number := _underlying_number(field):
@@ -93,7 +102,7 @@ def _sites_of(piece: Piece, header: HeaderNames, *, is_count: bool) -> Iterator[
 
 def _underlying_number(field: c.Construct) -> c.FormatField | None:
     """Return the numeric type behind a field such as an enum, flag or count, or None if it isn't numeric."""
-    while isinstance(field, c.Adapter | c.Const | c.Default | c.Rebuild | CountOf):
+    while isinstance(field, _NUMBER_WRAPPERS):
         field = unnamed(field.subcon)
     if field is c.Flag:
         return c.Int8ub

@@ -47,7 +47,7 @@ _FIXED_FIELDS: Final = (CharArray, MarName, MarCpgName, Tupled)
 _COUNTED_FIELDS: Final = (BytesOf, ListOf, RestOfMessage)
 
 
-def _plain_format(field: c.Construct) -> str | None:
+def plain_format(field: c.Construct) -> str | None:
     """Return the `struct` format of a plain field, or None if construct must handle the field."""
     if field.parsed is not None:
         return None
@@ -247,7 +247,7 @@ def group_plain_fields(fields: Iterable[c.Construct]) -> list[c.Construct]:
     run: list[c.Construct] = []
     codes = ""
     for field in fields:
-        code = _plain_format(field)
+        code = plain_format(field)
         if code is not None:
             run.append(field)
             codes += code

@@ -16,7 +16,7 @@ from typing import Any, Final, NamedTuple
 import construct as c
 
 from .copying import is_padding
-from .fast_struct import Context, FastStruct, nested_context, root_context
+from .fast_struct import Context, FastStruct, nested_context, plain_format, root_context
 from .fields import (
     NATIVE_BYTE_ORDER,
     CharArray,
@@ -196,19 +196,23 @@ class Piece(NamedTuple):
     """The number of significant bytes. This excludes padding and the bytes after the end of a string."""
     field: c.Construct
     """The type of the field."""
+    is_name_length: bool = False
+    """Whether this is the `length` member of a `MarName`."""
 
 
-def pieces(declaration: c.Struct, data: bytes) -> Iterator[Piece]:
+def pieces(declaration: c.Struct, data: bytes, *, abridged: bool = False) -> Iterator[Piece]:
     """Yield the fields of a message in order.
+
+    With `abridged`, a list ends after two items if its declaration gives all items the same shape.
 
     Raises:
         construct.ConstructError: If the message can't be parsed.
     """
-    return _struct_pieces(declaration, io.BytesIO(data), root_context(parsing=True), "")
+    return _struct_pieces(declaration, io.BytesIO(data), root_context(parsing=True), "", abridged)
 
 
 def _struct_pieces(
-    declaration: c.Struct, stream: io.BytesIO, parent: Context, prefix: str
+    declaration: c.Struct, stream: io.BytesIO, parent: Context, prefix: str, abridged: bool
 ) -> Iterator[Piece]:
     context = nested_context(declaration, parent, stream)
     for subcon in declaration.subcons:
@@ -225,19 +229,19 @@ def _struct_pieces(
         piece = Piece(name, start, max(end - start, 0), value, max(end - start, 0), field)
 
         stream.seek(start)
-        yield from _expand(piece, stream, context)
+        yield from _expand(piece, stream, context, abridged)
         stream.seek(end)
 
 
-def _expand(piece: Piece, stream: io.BytesIO, context: Context) -> Iterator[Piece]:
+def _expand(piece: Piece, stream: io.BytesIO, context: Context, abridged: bool) -> Iterator[Piece]:
     """Yield the members of a field, or the field itself if it has no members.
 
     `stream` must be positioned at the start of the field.
     """
     field = piece.field
     if isinstance(field, MarName):
-        length, padding, text = _struct_pieces(field.subcon, stream, context, f"{piece.name}.")
-        yield length
+        length, padding, text = _struct_pieces(field.subcon, stream, context, f"{piece.name}.", abridged)
+        yield length._replace(is_name_length=True)
         yield padding
         yield text._replace(
             name=piece.name, value=piece.value, used=_encoded_length(piece.value), field=field
@@ -247,11 +251,16 @@ def _expand(piece: Piece, stream: io.BytesIO, context: Context) -> Iterator[Piec
     elif is_padding(field):
         yield piece._replace(used=0)
     elif members := _members(field):
-        yield from _struct_pieces(members, stream, context, f"{piece.name}.")
+        yield from _struct_pieces(members, stream, context, f"{piece.name}.", abridged)
     elif isinstance(field, ListOf | c.Array) and piece.value and (members := _members(field.subcon)):
-        for index in range(len(piece.value)):
-            context["_index"] = index
-            yield from _struct_pieces(members, stream, context, f"{piece.name}[{index}].")
+        if abridged and all(map(plain_format, members.subcons)):
+            # Two items show everything that repeats, including the boundary between items.
+            for index in range(min(len(piece.value), 2)):
+                yield from _struct_pieces(members, stream, context, f"{piece.name}[{index}].", abridged)
+        else:
+            for index in range(len(piece.value)):
+                context["_index"] = index
+                yield from _struct_pieces(members, stream, context, f"{piece.name}[{index}].", abridged)
     else:
         yield piece
 

@@ -1,0 +1,55 @@
+"""Mutations must reach every item of a list, although `almost_valid` first skips repeated items."""
+
+import construct as c
+import pytest
+from hypothesis import Phase, find, settings
+from hypothesis import strategies as st
+
+from votequorum_ipc.strategies import Frame, Lie, almost_valid
+from votequorum_ipc.strategies.mutations import mutation_sites
+from votequorum_ipc.wire import ServiceMessages, votequorum
+from votequorum_ipc.wire.fields import CharArray, MarName
+
+SEARCH = settings(max_examples=5000, phases=[Phase.generate], database=None, derandomize=True, deadline=None)
+
+NUMBER = "a" / c.Int8un
+NESTED_LIST = c.Struct(NUMBER, "b" / c.Array(c.this.a, c.Struct("text" / CharArray(4))))
+
+
+@pytest.mark.parametrize(
+    ("item", "values", "lie", "field"),
+    [
+        pytest.param(c.Struct(NUMBER), [{"a": 1}] * 4, Lie.FIELD, "rows[3].a", id="number"),
+        pytest.param(c.Struct(c.Padding(1), NUMBER), [{"a": 1}] * 4, Lie.PADDING, "rows[2].a", id="padding"),
+        pytest.param(
+            c.Struct("a" / MarName()), [{"a": "x"}] * 4, Lie.TERMINATOR, "rows[3].a.length", id="name"
+        ),
+        pytest.param(
+            NESTED_LIST,
+            [{"a": 0, "b": []}] * 3 + [{"a": 1, "b": [{"text": "x"}]}],
+            Lie.TERMINATOR,
+            "rows[3].b[0].text",
+            id="different shapes",
+        ),
+    ],
+)
+def test_late_item_is_mutated(item, values, lie, field):
+    service = ServiceMessages("table")
+    service.request("put", 1, "rows" / c.Array(4, item))
+    cases = almost_valid(st.just(Frame(service, "put request", {"rows": values})))
+    case = find(cases, lambda case: (case.lie, case.field) == (lie, field), settings=SEARCH)
+    assert bytes(case) != bytes(case.frame)
+
+
+def test_abridged_skips_repeats():
+    layout = votequorum.QUORUM_NOTIFICATION
+    data = layout.encode(quorate=1, context=0, node_list=[(1, 1)] * 50)
+    *_, last = mutation_sites(layout, data, abridged=True)
+    assert last.name == "node_list[1].state"
+
+
+def test_offset_after_skipped_items():
+    layout = ServiceMessages("table").request("put", 1, "rows" / c.Array(9, c.Struct(NUMBER)), NUMBER)
+    data = layout.encode(rows=[{"a": 1}] * 9, a=2)
+    *_, last = mutation_sites(layout, data, abridged=True)
+    assert (last.name, last.start) == ("a", len(data) - 1)
