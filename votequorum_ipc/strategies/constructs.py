@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import functools
+from typing import Final
 
 import construct as c
 
 from ..wire.fields import CountedField, CountOf, unnamed
+
+MAX_CACHED_LAYOUTS: Final = 256
+"""The size of each cache whose keys are layouts or structs. An unbounded cache would keep them all alive."""
 
 
 def is_derived(field: c.Construct) -> bool:
@@ -52,7 +56,7 @@ def count_field(field: c.Construct, struct: c.Struct) -> str | None:
     return None
 
 
-@functools.cache
+@functools.lru_cache(MAX_CACHED_LAYOUTS)
 def count_field_names(struct: c.Struct) -> frozenset[str]:
     """Return the unqualified names of all count fields in a struct and its nested structs."""
     names = set()
