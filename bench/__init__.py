@@ -7,6 +7,7 @@ table      the operations that are measured, and the table
 clients    the Python clients: this library with each backend, and ctypes with libvotequorum
 client.c   the C client
 measure    starts corosync and the clients, and measures them
+strategies measures the hypothesis strategies, which have their own table
 machine    describes the hardware and the software versions
 
 The other modules are standalone benchmarks of one feature each.

@@ -1,6 +1,6 @@
 """`python -m bench`: measure each row of the table on a real corosync, and write docs/performance.md.
 
-It needs corosync, its C libraries, a C compiler and namespaces. The results of each round are written to
+It needs corosync, its C libraries, a C compiler and namespaces. The rounds of the first table are written to
 `bench/results/latest.json`.
 """
 
@@ -15,7 +15,7 @@ import click
 
 from harness import leftovers, requirements
 
-from . import machine
+from . import machine, strategies
 from .measure import daemon_with_clients, measure_table
 from .table import ROWS, control_spread, table, update_page
 
@@ -27,7 +27,7 @@ MAX_CONTROL_SPREAD: Final = 1.15
 @click.command()
 @click.option("--quick", is_flag=True, help="Run one short round and write nothing.")
 @click.option("--baseline", metavar="COMMIT", help="Also measure the library as it was at this commit.")
-@click.option("--dry-run", is_flag=True, help="Print the table without writing it.")
+@click.option("--dry-run", is_flag=True, help="Print the tables without writing them.")
 @click.option(
     "--only",
     multiple=True,
@@ -35,7 +35,7 @@ MAX_CONTROL_SPREAD: Final = 1.15
     help="Measure only the rows of this operation, and write nothing. Can be repeated.",
 )
 def main(quick: bool, baseline: str | None, dry_run: bool, only: tuple[str, ...]) -> None:
-    """Measure what docs/performance.md shows, on a real corosync, and write its table."""
+    """Measure what docs/performance.md shows, on a real corosync, and write its tables."""
     if missing := requirements.missing():
         raise click.ClickException(missing)
     leftovers.reap()
@@ -57,6 +57,12 @@ def main(quick: bool, baseline: str | None, dry_run: bool, only: tuple[str, ...]
         results = [row._asdict() | {"rounds": rounds} for row, rounds in measured]
         RESULTS.write_text(json.dumps(results, indent=1) + "\n")
         update_page(text)
+    if not only:
+        times = strategies.measure(rounds=1, examples=10) if quick else strategies.measure()
+        text = strategies.table(times)
+        click.echo(text)
+        if not (quick or dry_run):
+            update_page(text, marker="strategies")
 
 
 if __name__ == "__main__":

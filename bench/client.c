@@ -1,10 +1,12 @@
 /*
  * The benchmark client in C. It reads the same commands as clients.py from standard input, and prints an empty line after
- * each. With the argument "once", it makes one call and exits.
+ * each. With the argument "once", it makes one call and exits. With the arguments "send PID COUNT", it sends COUNT
+ * messages to the group of the client with that process id, and exits.
  */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include <corosync/corotypes.h>
 #include <corosync/cpg.h>
@@ -102,16 +104,37 @@ static void mcast(void)
 		check(cpg_dispatch(group, CS_DISPATCH_ONE), "cpg_dispatch");
 }
 
-static void set_up(void)
+static void receive(void)
+{
+	events_seen = 0;
+	while (events_seen == 0)
+		check(cpg_dispatch(group, CS_DISPATCH_ONE), "cpg_dispatch");
+}
+
+static void join_group_of(long pid)
 {
 	static cpg_callbacks_t group_callbacks = {.cpg_deliver_fn = on_message};
-	static struct cpg_name name = {7, "bench-c"};
+	struct cpg_name name = {0};
 
-	check(votequorum_qdevice_register(handle, DEVICE), "qdevice_register");
-	dispatch();
+	name.length = snprintf(name.value, sizeof name.value, "bench-%ld", pid);
 	check(cpg_initialize(&group, &group_callbacks), "cpg_initialize");
 	check(cpg_join(group, &name), "cpg_join");
 	check(cpg_dispatch(group, CS_DISPATCH_ONE), "cpg_dispatch");
+}
+
+static void send_to(long pid, long count)
+{
+	join_group_of(pid);
+	for (long sent = 0; sent < count; sent += BATCH)
+		mcast();
+	check(cpg_finalize(group), "cpg_finalize");
+}
+
+static void set_up(void)
+{
+	check(votequorum_qdevice_register(handle, DEVICE), "qdevice_register");
+	dispatch();
+	join_group_of(getpid());
 }
 
 static const struct {
@@ -121,6 +144,7 @@ static const struct {
 } commands[] = {
 	{"getinfo", getinfo, 1},   {"connect", reconnect, 1}, {"trackstart", trackstart, 1},
 	{"dispatch", dispatch, 2}, {"poll", poll_device, 1},  {"mcast", mcast, BATCH},
+	{"receive", receive, 1},
 };
 
 int main(int argc, char **argv)
@@ -128,7 +152,10 @@ int main(int argc, char **argv)
 	char line[64], name[32];
 	long count;
 
-	(void)argv;
+	if (argc == 4 && strcmp(argv[1], "send") == 0) {
+		send_to(atol(argv[2]), atol(argv[3]));
+		return 0;
+	}
 	check(votequorum_initialize(&handle, &callbacks), "initialize");
 	if (argc > 1)
 		getinfo();

@@ -20,6 +20,8 @@ TASKS: Final = 32
 MAX_NODES: Final = 384
 DEVICE: Final = "bench"
 PAYLOAD: Final = bytes(100)
+EVENT_BATCH: Final = 100
+"""The maximum number of `next_event_nowait` calls per iteration, as in docs/performance.md."""
 
 Commands = Mapping[str, Callable[[int], object]]
 
@@ -138,14 +140,42 @@ def decoding() -> Commands:
 # --- This library, async ---
 
 
+async def receive(cpg: Any, count: int) -> None:
+    from votequorum_ipc import CpgMessage
+
+    async for event in cpg:
+        if isinstance(event, CpgMessage):
+            count -= 1
+        if count == 0:
+            return
+
+
+async def receive_batches(cpg: Any, count: int) -> None:
+    from votequorum_ipc import CpgMessage
+
+    async for first in cpg:
+        if isinstance(first, CpgMessage):
+            count -= 1
+        for _ in range(EVENT_BATCH):
+            event = cpg.next_event_nowait()
+            if event is None:
+                break
+            if isinstance(event, CpgMessage):
+                count -= 1
+        if count == 0:
+            return
+
+
 async def serve_in_loop(run_tasks: Callable[[Callable[[int], Any], int], Any]) -> None:
     """Run the commands on standard input. `run_tasks` runs a function in `TASKS` concurrent tasks.
 
     Reading a command blocks the event loop, which is idle at that time.
     """
-    from votequorum_ipc import Votequorum
+    from votequorum_ipc import Cpg, Votequorum
 
-    async with Votequorum.initialize() as vq:
+    async with Votequorum.initialize() as vq, Cpg.initialize() as cpg:
+        await cpg.join(f"bench-{os.getpid()}")
+        await cpg.next_event()
 
         async def getinfo(count: int) -> None:
             for _ in range(count):
@@ -155,6 +185,10 @@ async def serve_in_loop(run_tasks: Callable[[Callable[[int], Any], int], Any]) -
             name, count = line.split()
             if name == "tasks":
                 await run_tasks(getinfo, int(count) // TASKS)
+            elif name == "receive":
+                await receive(cpg, int(count))
+            elif name == "receive_batches":
+                await receive_batches(cpg, int(count))
             else:
                 await getinfo(int(count))
             print(flush=True)

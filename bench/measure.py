@@ -29,6 +29,9 @@ BACKENDS: Final = ("blocking", "logging", "asyncio", "trio")
 
 CTYPES_COMMANDS: Final = ("getinfo", "connect", "once", "memory")
 
+RECEIVE_COMMANDS: Final = ("receive", "receive_batches")
+"""Before these commands, a C program sends the messages. Sending is not part of the measurement."""
+
 CALL_DIVISORS: Final = {"mcast": 3, "connect": 20, "trackstart": 5, "once": 200}
 """Slow commands are repeated less often than `getinfo`, by these factors."""
 
@@ -90,6 +93,8 @@ class Clients:
         count = max(1, calls // CALL_DIVISORS.get(command, 1))
         if command == "once":
             return self.start([*self._argv[name], "once"], count)
+        if command in RECEIVE_COMMANDS:
+            subprocess.run([*self._argv["C"], "send", str(process.pid), str(count)], check=True)
         before = cpu_time(self._daemon.pid) + cpu_time(process.pid)
         self._execute(name, command, count)
         return (cpu_time(self._daemon.pid) + cpu_time(process.pid) - before) / count / 1e3

@@ -11,7 +11,6 @@ from typing import Final, NamedTuple
 from .clients import MAX_NODES, TASKS
 
 PAGE: Final = Path(__file__).parent.parent / "docs" / "performance.md"
-_TABLE: Final = re.compile(r"(<!-- bench -->\n)(.*?)(<!-- /bench -->)", re.DOTALL)
 
 QUORUMTOOL: Final = "corosync-quorumtool -s"
 
@@ -48,6 +47,8 @@ ROWS: Final = (
     Row(
         f"cpg: send {TASKS} messages of 100 bytes and receive them, per message", "blocking", "mcast", "mcast"
     ),
+    Row("cpg: receive a queued message of 100 bytes with `async for`, trio", "trio", "receive", "receive"),
+    Row("cpg: the same [in batches](#receiving-from-a-busy-group)", "trio", "receive_batches", "receive"),
     Row(f"decode a quorum notification with {MAX_NODES} nodes", "blocking", "decode_quorum", ""),
     Row(f"decode a nodelist notification with {MAX_NODES} nodes", "blocking", "decode_nodelist", ""),
     Row("connect and disconnect", "blocking", "connect", "connect"),
@@ -112,6 +113,7 @@ def _format_number(value: float) -> str:
     return f"{value:,.0f}" if value >= 100 else f"{value:.2g}"
 
 
-def update_page(text: str, page: Path = PAGE) -> None:
-    """Replace the page's table."""
-    page.write_text(_TABLE.sub(lambda found: found[1] + text + found[3], page.read_text()))
+def update_page(text: str, page: Path = PAGE, *, marker: str = "bench") -> None:
+    """Replace the table between the comments `<!-- marker -->` and `<!-- /marker -->`."""
+    section = re.compile(rf"(<!-- {marker} -->\n)(.*?)(<!-- /{marker} -->)", re.DOTALL)
+    page.write_text(section.sub(lambda found: found[1] + text + found[3], page.read_text()))

@@ -9,8 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from bench import strategies
 from bench.measure import alternate, measure_table
-from bench.table import ROWS, control_spread, table, update_page
+from bench.table import PAGE, ROWS, control_spread, table, update_page
 from harness.host import ROOT
 
 
@@ -59,9 +60,24 @@ def test_text_around_the_table_is_preserved(tmp_path: Path) -> None:
     assert page.read_text() == "before\n<!-- bench -->\nnew\n<!-- /bench -->\nafter\n"
 
 
+def test_page_has_both_tables(tmp_path: Path) -> None:
+    page = tmp_path / "page.md"
+    page.write_text(PAGE.read_text())
+    update_page("first\n", page)
+    update_page("second\n", page, marker="strategies")
+    assert "<!-- bench -->\nfirst\n<!-- /bench -->" in page.read_text()
+    assert "<!-- strategies -->\nsecond\n<!-- /strategies -->" in page.read_text()
+
+
+def test_strategy_rate_and_ratio() -> None:
+    rounds = {strategies.REFERENCE: [100.0, 200.0, 900.0], "slow": [400.0, 800.0, 500.0]}
+    assert strategies.table(rounds).splitlines()[3] == "| slow | 2,000 | 0.25x |"
+
+
 @pytest.mark.thorough
 def test_every_benchmark_runs_without_error(real_corosync: None) -> None:
     argv = [sys.executable, "-m", "bench", "--quick"]
     done = subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, timeout=100, check=False)
     assert done.returncode == 0, done.stderr
     assert all(row.what in done.stdout for row in ROWS)
+    assert all(name in done.stdout for name in strategies.strategies())
