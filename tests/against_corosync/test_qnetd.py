@@ -253,6 +253,6 @@ def test_2nodelms_never_votes_for_three_nodes(tmp_path: Path) -> None:
     assert device_kind(parse_corosync_conf(text).cluster) is DeviceKind.NONE
     with (
         Qnetd(tmp_path, (1, 2, 3), "2nodelms", "lowest") as qnetd,
-        pytest.raises(AssertionError, match="corosync-qnetd refuses"),
+        pytest.raises(AssertionError, match="corosync-qnetd returned an error"),
     ):
         qnetd.votes_in([(1, 2, 3)])
