@@ -47,7 +47,9 @@ def test_gap_matches_measurement(
     report = checked(tmp_path, with_totem(qnetd_conf(timeout, sync_timeout, algorithm), f"token: {token}"))
     [verdict] = [each for each in report["verdicts"] if each["name"] == "one failure ends it"]
     assert (report["exit_code"], verdict["outcome"]) == (0, "CANNOT_HAPPEN")
-    assert verdict["interruption"] == pytest.approx(measured, abs=0.5)
+    gap = re.search(r"for about ([\d.]+) s", verdict["text"])
+    seconds = float(gap[1]) if gap else 0
+    assert seconds == pytest.approx(measured, abs=0.5)
     assert bool(report["warnings"]) is bool(measured)
     assert ("interrupt quorum" in verdict["text"]) is bool(measured)
     assert ("interrupt quorum" in report["summary"]) is bool(measured)

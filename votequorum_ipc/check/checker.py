@@ -292,7 +292,7 @@ def _with_interruption(verdict: Verdict, cluster: HealthyCluster, failures: Sequ
         f"{verdict.text}; a crash can interrupt quorum {describe_duration(cluster.config, seconds)}, "
         "because sync_timeout expires before corosync-qnetd votes"
     )
-    return replace(verdict, text=text, interruption=seconds)
+    return replace(verdict, text=text, _interruption=seconds)
 
 
 def _cold_start_verdict(

@@ -94,6 +94,6 @@ def _verdict_class(verdict: Verdict) -> str:
         return "note"
     if verdict.outcome is Reachability.HAPPENS:
         return "bad"
-    if verdict.outcome is Reachability.CANNOT_HAPPEN and not verdict.interruption:
+    if verdict.outcome is Reachability.CANNOT_HAPPEN and not verdict._interruption:
         return "good"
     return "inconclusive"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from ..cluster import ClusterConfig, Rules
@@ -99,8 +99,6 @@ class Verdict:
             this empty.
         caveat: Why real daemons might not reproduce the counterexample, or "" if they can. With a caveat, the
             outcome is still `HAPPENS`, but the `answer` is "possible".
-        interruption: Roughly how many seconds too late corosync-qnetd can vote, or 0. A late vote interrupts
-            quorum. The outcome is then still `CANNOT_HAPPEN`, but the `answer` is "depends on timing".
     """
 
     name: str
@@ -112,14 +110,19 @@ class Verdict:
     not_looked_at: tuple[str, ...] = ()
     remedies: tuple[Remedy, ...] = ()
     caveat: str = ""
-    interruption: float = 0.0
+    # Roughly how many seconds too late corosync-qnetd can vote.
+    _interruption: float = field(default=0.0, repr=False, compare=False, kw_only=True)
 
     @property
     def answer(self) -> str:
-        """The outcome as a short label. Informational properties use "yes" and "no"."""
+        """The outcome as a short label. Informational properties use "yes" and "no".
+
+        If corosync-qdevice's timeouts can interrupt quorum, the label is "depends on timing", and `text`
+        gives the duration. The outcome is still `CANNOT_HAPPEN`, because the model ignores time.
+        """
         if self.caveat:
             return "possible"
-        if self.interruption:
+        if self._interruption:
             return "depends on timing"
         if not self.is_bad:
             if self.outcome is Reachability.HAPPENS:
@@ -136,7 +139,7 @@ def is_problem(verdict: Verdict) -> bool:
 
 def has_interruption(report: Report) -> bool:
     """Return whether a single failure can interrupt quorum. This doesn't affect the exit code."""
-    return any(verdict.interruption for verdict in report.verdicts)
+    return any(verdict._interruption for verdict in report.verdicts)
 
 
 def summarize_problem(name: str) -> str:
@@ -276,8 +279,8 @@ class Report:
             return summarize_problem(ONE_FAILURE)
         summary = "survives any single failure"
         for verdict in self.verdicts_on(ONE_FAILURE):
-            if verdict.interruption:
-                duration = describe_duration(self.config, verdict.interruption)
+            if verdict._interruption:
+                duration = describe_duration(self.config, verdict._interruption)
                 summary += f", but a crash can interrupt quorum {duration}"
         return summary
 

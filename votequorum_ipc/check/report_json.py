@@ -24,8 +24,6 @@ All keys are always present. Values that do not apply are null.
   - `outcome`: CANNOT_HAPPEN, HAPPENS, NOT_WITHIN (shown as "not found" in the report) or UNSETTLED.
   - `caveat`: why real daemons might not reproduce the counterexample, or an empty string. If there is a
     caveat, the report shows HAPPENS as "possible".
-  - `interruption`: roughly how many seconds too late corosync-qnetd can vote, or 0. A late vote interrupts
-    quorum, so the report then shows CANNOT_HAPPEN as "depends on timing".
   - `text`: an explanation of the outcome.
   - `bad`: true if the property describes a problem, or false if it is informational.
   - `not_looked_at`: the cases that the search did not cover.
@@ -105,7 +103,6 @@ def verdict_json(verdict: Verdict) -> dict[str, Any]:
         "meaning": verdict.meaning,
         "outcome": verdict.outcome.name,
         "caveat": verdict.caveat,
-        "interruption": verdict.interruption,
         "text": verdict.text,
         "not_looked_at": list(verdict.not_looked_at),
         "bad": verdict.is_bad,

@@ -147,7 +147,7 @@ def _failure_table(report: Report) -> Iterator[_Renderable]:
 
 def _verdict(verdict: Verdict, accepted: Collection[str]) -> Iterator[_Renderable]:
     style = _OUTCOME_STYLES[verdict.outcome] if verdict.is_bad else "cyan"
-    if verdict.interruption:
+    if verdict._interruption:
         style = _INTERRUPTION_STYLE
     yield Text.assemble((printable(title(verdict.name)), "bold"), ": ", (verdict.answer, style))
     if verdict.outcome is not Reachability.CANNOT_HAPPEN and verdict.is_bad:
