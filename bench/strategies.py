@@ -27,7 +27,7 @@ from .table import Rounds, median_ratio
 
 Example = Frame | AlmostValid | bytes
 
-ROUNDS: Final = 10
+ROUNDS: Final = 8
 EXAMPLES: Final = 200
 
 REFERENCE: Final = "hypothesis's `binary()`"
