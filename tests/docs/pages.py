@@ -6,6 +6,7 @@ PAGES = [
     ROOT / "README.md",
     *(ROOT / "docs" / "tutorial").glob("*.md"),
     *(ROOT / "docs" / "howto").glob("*.md"),
+    ROOT / "docs" / "performance.md",
     ROOT / "docs" / "reference" / "c-api.md",
     ROOT / "docs" / "reference" / "api" / "strategies.md",
 ]
