@@ -111,6 +111,8 @@ def public_names() -> Iterator[str]:
     yield from (f"{PACKAGE}.{name}" for name in DOCUMENTED)
     for page in REFERENCE.rglob("*.md"):
         yield from DIRECTIVE.findall(page.read_text(encoding="utf-8"))
+    limits = (REFERENCE / "limits.md").read_text(encoding="utf-8")
+    yield from re.findall(r"`(votequorum_ipc[\w.]*\.[A-Z_]+)`", limits)
     for service in KNOWN_SERVICES:
         module = importlib.import_module(f"{PACKAGE}.wire.{service}")
         for name, value in vars(module).items():
