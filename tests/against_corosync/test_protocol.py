@@ -328,7 +328,10 @@ def test_votequorum_responds_during_membership_sync(
         votequorum.take()
         whole.isolate(2)
         stopped = {"votequorum": 0, "quorum": 2, "cmap": 2}
-        eventually(lambda: levels(whole[1]) == stopped, otherwise=lambda: str(levels(whole[1])))
+        eventually(
+            lambda: levels(whole[1]) == stopped,
+            otherwise=lambda: f"the flow control levels are {stopped}; got {levels(whole[1])}",
+        )
         assert votequorum.getinfo()[0] == CS_OK
         # Flow control starts before votequorum synchronizes.
         events = eventually(votequorum.take, otherwise="votequorum announces the new ring")

@@ -41,7 +41,8 @@ class Served:
         self._stdin.flush()
         nodes = len({shown.split()[1] for shown in self._shown()})
         eventually(
-            lambda: len(self._shown()) >= before + nodes, otherwise=lambda: self.output() + self.errors()
+            lambda: len(self._shown()) >= before + nodes,
+            otherwise=lambda: f"serve prints each node's state; got {self.output()}{self.errors()}",
         )
         return self._shown()[-nodes:]
 

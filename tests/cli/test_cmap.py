@@ -221,7 +221,10 @@ def test_track_command_matches_cmapctl(shm_daemon: Daemon, tmp_path: Path) -> No
         shapes = [("create", 1, None), ("modify", 2, 1), ("delete", 2, 2)]
         eventually(change)
         change()  # the first round may have started before every tracker was ready
-        eventually(lambda: last() == (lines, lines, shapes), otherwise=lambda: str(last()))
+        eventually(
+            lambda: last() == (lines, lines, shapes),
+            otherwise=lambda: f"the outputs are {(lines, lines, shapes)}; got {last()}",
+        )
 
 
 @contextlib.contextmanager

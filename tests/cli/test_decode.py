@@ -6,6 +6,7 @@ import shutil
 import pytest
 from click.testing import CliRunner
 
+from harness.markdown import console_examples
 from harness.skipping import skip_unavailable
 from tests import ROOT
 from votequorum_ipc.cli.app import app
@@ -24,9 +25,8 @@ def headings(result):
 
 def test_documented_output_is_up_to_date():
     page = (ROOT / "docs" / "howto" / "frames.md").read_text()
-    text, service, output = re.search(
-        r"\$ echo ([\d ]+) \| votequorum-ipc decode (\w+)\n(.*?)```", page, re.DOTALL
-    ).groups()
+    [(command, output)] = console_examples(page)
+    text, service = command.removeprefix("echo ").split(" | votequorum-ipc decode ")
     assert (decode(text, service).output, decode(text, service).exit_code) == (output, 0)
 
 

@@ -145,7 +145,10 @@ def wait_until_caught_up(monitor: Monitor, quorum: CQuorum, total_votes: int) ->
         votes = [line["total_votes"] for line in monitor.events() if line["event"] == "votes"]
         return announced(monitor) == expected(events, quorate=True) and votes[-1:] == [total_votes]
 
-    eventually(told, otherwise=lambda: f"{monitor.events()} are {quorum.events}, {total_votes} votes")
+    eventually(
+        told,
+        otherwise=lambda: f"monitor reports {quorum.events} and {total_votes} votes; got {monitor.events()}",
+    )
 
 
 @pytest.fixture

@@ -291,7 +291,10 @@ class TerminalSession:
         """Press keys, and wait for the response."""
         self._seen = ""
         os.write(self._end, keys.encode())
-        eventually(lambda: until in self._read(), otherwise=lambda: self._seen)
+        eventually(
+            lambda: until in self._read(),
+            otherwise=lambda: f"the terminal shows {until!r}; got {self._seen!r}",
+        )
 
     def wait(self) -> int:
         return self._process.wait(DEADLINE)

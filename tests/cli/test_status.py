@@ -285,7 +285,8 @@ def test_status_is_the_same_with_an_explicit_address(shm_daemon: Daemon, address
         return status(shm_daemon) | moving == status(shm_daemon, "--address", address) | moving
 
     eventually(
-        agree, otherwise=lambda: f"{status(shm_daemon)} and {status(shm_daemon, '--address', address)}"
+        agree,
+        otherwise=lambda: f"status {status(shm_daemon)} equals {status(shm_daemon, '--address', address)}",
     )
 
 

@@ -1,4 +1,4 @@
-"""Check that relative links in the documentation point to existing files and headings."""
+"""Check the relative links of the top-level pages. `make pages` also covers the subdirectories of docs/."""
 
 from __future__ import annotations
 

@@ -274,7 +274,9 @@ def test_child_closes_handle_during_cleanup(shm_daemon):
         for place in range(1, 60, 4):
             with signal_at(place, close_in_child):
                 in_child(check)
-            assert vq.getinfo(timeout=DEADLINE).node_id == 1, f"at point {place}"
+            assert vq.getinfo(timeout=DEADLINE).node_id == 1, (
+                f"wrong response after a signal at point {place}"
+            )
 
 
 # --- ways of holding a handle ---

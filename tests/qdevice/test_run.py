@@ -95,7 +95,10 @@ class DeviceRunner:
         def is_it() -> bool:
             return bool(self.ballots) and self.ballots[-1].vote is vote and reason in self.ballots[-1].reason
 
-        await eventually_async(is_it, otherwise=lambda: f"{vote} {reason}: {self.ballots[-3:]}")
+        await eventually_async(
+            is_it,
+            otherwise=lambda: f"a ballot has vote {vote} and reason {reason!r}; got {self.ballots[-3:]}",
+        )
         return self.ballots[-1]
 
 

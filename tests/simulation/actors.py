@@ -107,7 +107,7 @@ class Watching:
                 await trio.sleep(FailoverTimes.of({}).lost)
         known = program.require_provider <= bool(world.config.provider)
         if known != (view.status is not None):
-            self.claims.violate(f"in the end {told(view)}: {view.error}")
+            self.claims.violate(f"unexpected final view {told(view)}: {view.error}")
 
 
 def told(view: QuorumView) -> str:

@@ -402,7 +402,7 @@ class WatchClaims(StatusClaims):
             return
         for change in gathered:
             if not self._figures.apply(change):
-                self.violate(f"changes nothing: {change}")
+                self.violate(f"reported a change that has no effect: {change}")
         if missing := self._figures.missing(status):
             self.violate(f"the changes do not include {missing}")
         self._figures.meet(status)
@@ -560,4 +560,4 @@ class DeviceClaims:
     def judge_end(self, left_behind: Sequence[str]) -> None:
         """Check claim 12, after the device has withdrawn or its attempt to register again was rejected."""
         if not left_behind and (left := self.holds_something()):
-            self.violate(f"has ended without reporting that it left {left!r}")
+            self.violate(f"exited without reporting that the flags {left!r} are still set")

@@ -123,7 +123,9 @@ async def test_quick_corosync_restart_is_reported() -> None:
         await eventually_async(lambda: notices)
         cluster.kill(1)
         cluster.up(1)
-        await eventually_async(lambda: len(notices) >= 3, otherwise=lambda: str(notices))
+        await eventually_async(
+            lambda: len(notices) >= 3, otherwise=lambda: f"three notices arrive; got {notices}"
+        )
         nursery.cancel_scope.cancel()
     assert [notice.event for notice in notices[:3]] == ["status", "lost", "status"]
 
@@ -219,7 +221,10 @@ async def test_hook_is_killed_on_timeout(log: Path) -> None:
         monitoring(cluster, f"{LOG}; exec sleep 1000", "quorum", seconds=0.05) as printer,
     ):
         cluster.kill(2, 3)
-        await eventually_async(lambda: len(printer.outcomes) == 2, otherwise=lambda: str(printer))
+        await eventually_async(
+            lambda: len(printer.outcomes) == 2,
+            otherwise=lambda: f"the hook has two outcomes; got {printer.outcomes}",
+        )
     assert [outcome.detail for _, outcome in printer.outcomes[:2]] == ["timed out and was killed"] * 2
 
 
@@ -461,7 +466,10 @@ async def test_webhook_posts_each_change(received: tuple[str, list[dict[str, Any
     ):
         await eventually_async(lambda: len(posted) == 1)
         cluster.kill(2, 3)
-        await eventually_async(lambda: len(posted) == 2, otherwise=lambda: str(printer.outcomes))
+        await eventually_async(
+            lambda: len(posted) == 2,
+            otherwise=lambda: f"the webhook is called twice; outcomes: {printer.outcomes}",
+        )
     assert [each["state"] for each in posted] == ["quorate", "not quorate", "unknown"]
 
 
