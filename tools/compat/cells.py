@@ -164,7 +164,7 @@ CELLS = (
         Mode.DAEMON_ONLY,
         DAEMON_TESTS,
         "bullseye",
-        note="Debian 11 ships Python 3.9, which is too old, so we test its corosync with a newer Python.",
+        note="Debian 11 ships Python 3.9, which is too old, so this row uses a newer Python.",
     ),
     Cell("debian-13", "Debian 13", Mode.INSIDE, ALL_TESTS, "trixie"),
     Cell(
