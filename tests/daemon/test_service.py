@@ -5,9 +5,10 @@ from __future__ import annotations
 import os
 
 import pytest
+import trio.testing
 
 from votequorum_ipc import CsErrorCode
-from votequorum_ipc.daemon import Service, open_server, routes
+from votequorum_ipc.daemon import Service, listener, open_server, routes
 from votequorum_ipc.ipc import connect
 from votequorum_ipc.wire import reply_error
 from votequorum_ipc.wire.layout import request, response
@@ -49,7 +50,7 @@ async def test_busy_service_returns_try_again():
     assert await ping(service) == CsErrorCode.TRY_AGAIN
 
 
-async def test_is_paused_for_follows_connected():
+async def test_exempt_client_never_sees_pause(monkeypatch):
     """A subclass may keep state for each client, and exempt a client from the service's pause."""
 
     class Exempting(Ping):
@@ -61,7 +62,19 @@ async def test_is_paused_for_follows_connected():
         def is_paused_for(self, client):
             return not self.is_exempt[client]
 
-    assert await ping(Exempting()) == CsErrorCode.OK
+    send_all = listener.send_all
+
+    async def send_and_let_client_run(*args):
+        await send_all(*args)
+        await trio.testing.wait_all_tasks_blocked()
+
+    monkeypatch.setattr(listener, "send_all", send_and_let_client_run)
+    address = f"@service-test-{os.getpid()}"
+    async with open_server() as server:
+        server.listen(Exempting(), address)
+        async with connect("ping", address=address) as connection:
+            assert not connection._is_paused()
+            assert reply_error(await connection.request(PING.encode())) == CsErrorCode.OK
 
 
 def test_registering_a_handler_requires_a_request_id():

@@ -198,8 +198,7 @@ class Listener:
         self._admission.connections += 1
         try:
             # A client in another thread or process can read the level as soon as it has the response.
-            # `is_paused_for` can't be called yet, because it may depend on state that `connected` sets up.
-            connection._set_flow_control(self.service.paused)
+            connection._set_flow_control(self.service._is_paused_for_new_clients())
             await send_all(sock, accepted(transport), trio.lowlevel.wait_writable)
             if not connection.closed:
                 # We notify the service last, because it may send events, and the client must receive the

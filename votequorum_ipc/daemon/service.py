@@ -89,6 +89,13 @@ class Service:
         """Return whether to leave this client's requests unread for now. The default is `self.paused`."""
         return self.paused
 
+    def _is_paused_for_new_clients(self) -> bool:
+        """Return whether a client that is being accepted is certain to start out paused.
+
+        `is_paused_for` can't be called that early, because it may depend on state that `connected` sets up.
+        """
+        return False
+
     def connected(self, client: ServerConnection) -> None:
         """Called after a client has completed the handshake. From then on it can receive events."""
 

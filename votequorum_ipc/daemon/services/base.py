@@ -45,7 +45,7 @@ class NodeService(Service):
         self._exempt_clients: dict[ServerConnection, RingId] = {}
 
     def connected(self, client: ServerConnection) -> None:
-        if self.paused and self.serves_new_clients_during_sync and self.engine.model.detection_delay:
+        if self.paused and not self._is_paused_for_new_clients():
             self._exempt_clients[client] = self.node.ring_id
         self.local.statistics.add_client(self.number, client)
 
@@ -57,6 +57,11 @@ class NodeService(Service):
 
     def is_paused_for(self, client: ServerConnection) -> bool:
         if client in self._exempt_clients and self._exempt_clients[client] == self.node.ring_id:
+            return False
+        return self.paused
+
+    def _is_paused_for_new_clients(self) -> bool:
+        if self.serves_new_clients_during_sync and self.engine.model.detection_delay:
             return False
         return self.paused
 
