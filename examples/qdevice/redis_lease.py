@@ -8,9 +8,9 @@ works with any store that supports compare-and-set, such as etcd, Consul or a da
 
 Does not protect against: data loss in Redis. After a failover to a replica or a restart from an old snapshot,
 Redis may grant the lease to a second node. Run a single server outside the cluster, without automatic
-failover, and set both `appendonly yes` and `appendfsync always`. Otherwise, use a consensus-based store. With
-these settings, a Redis outage is safe: the device stops voting on every node, so each partition is left with
-the votes of its own nodes.
+failover, and set both `appendonly yes` and `appendfsync always`. With these settings, a Redis outage is safe:
+the device stops voting on every node, so each partition is left with the votes of its own nodes. If you need
+failover, use a consensus-based store.
 """
 
 from __future__ import annotations
