@@ -26,3 +26,11 @@ def test_dropped_layout_is_freed():
         use_new_layout()
     gc.collect()
     assert first() is None
+
+
+def test_dropped_record_type_is_freed():
+    layout = ServiceMessages("dropped").request("once", 1, "only_here" / c.Int8un)
+    record_type = weakref.ref(type(layout.decode(layout.encode(only_here=1))))
+    del layout
+    gc.collect()
+    assert record_type() is None

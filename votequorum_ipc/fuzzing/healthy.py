@@ -18,6 +18,7 @@ from hypothesis import strategies as st
 from hypothesis.errors import NoSuchExample, Unsatisfiable
 
 from ..errors import CsError
+from ..strategies.constructs import CACHE_SIZE
 from ..strategies.plausible import NoPlausibleValue, plausible_fields, plausible_value
 from ..strategies.values import fields_of, is_registered, named_fields
 from ..wire import Kind, Layout, ServiceMessages
@@ -99,7 +100,7 @@ def _example(layout: Layout, error_code: int | None) -> Mapping[str, Any]:
     return example
 
 
-@functools.cache
+@functools.lru_cache(CACHE_SIZE)
 def _search(
     layout: Layout, strategy: st.SearchStrategy[dict[str, Any]], error_code: int | None
 ) -> tuple[Mapping[str, Any] | None, str | None]:

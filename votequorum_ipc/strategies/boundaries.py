@@ -14,12 +14,14 @@ from typing import Final
 
 from hypothesis import strategies as st
 
+from .constructs import CACHE_SIZE
+
 _ROUND_NUMBERS: Final = (10, 20, 50, 100, 200, 500, 1000)
 _TYPE_WIDTHS: Final = (8, 16, 32, 64)
 _SMALL_INTEGERS: Final = [0] * 8 + [1] * 5 + [2] * 4 + [3] * 2 + list(range(4, 18))
 
 
-@functools.cache
+@functools.lru_cache(CACHE_SIZE)
 def lengths(limit: int, *, favor_limit: bool = True) -> st.SearchStrategy[int]:
     """Generate lengths from 0 to `limit`."""
     table = [0, 1, 2, 3] * 4 + list(range(41))
@@ -33,7 +35,7 @@ def lengths(limit: int, *, favor_limit: bool = True) -> st.SearchStrategy[int]:
     return st.sampled_from(sorted(table))
 
 
-@functools.cache
+@functools.lru_cache(CACHE_SIZE)
 def integers_between(minimum: int, maximum: int) -> st.SearchStrategy[int]:
     """Generate integers: arbitrary ones, small ones, the edges of the type, and powers of two."""
     # C code often converts between signed and unsigned values, so include the edges of both types.

@@ -21,6 +21,7 @@ from ..types import PROCESSOR_COUNT_MAX
 from ..wire import Kind, Layout
 from ..wire.layout import CS_OK
 from ..wire.setup import CHUNK_ALLOCATED, CHUNK_COMMITTED, CHUNK_RECLAIMED
+from .constructs import CACHE_SIZE
 from .messages import Frame, frames_of, layouts, one_layout
 from .rings import MESSAGE_SIZES
 
@@ -147,7 +148,7 @@ def ring_bursts() -> st.SearchStrategy[RingBurst]:
     return st.sampled_from(MESSAGE_SIZES).flatmap(bursts_for)
 
 
-@functools.cache
+@functools.lru_cache(CACHE_SIZE)
 def _successful(service: str, layout: Layout) -> st.SearchStrategy[Frame]:
     """Generate messages that report success, because clients ignore the body of an error response."""
     if "error" not in layout.fields:

@@ -9,8 +9,8 @@ import construct as c
 
 from ..wire.fields import CountedField, CountOf, unnamed
 
-MAX_CACHED_LAYOUTS: Final = 256
-"""The size of each cache whose keys are layouts or structs. An unbounded cache would keep them all alive."""
+CACHE_SIZE: Final = 256
+"""The size of each cache whose keys come from layouts. A program can declare and drop any number of those."""
 
 
 def is_derived(field: c.Construct) -> bool:
@@ -56,7 +56,7 @@ def count_field(field: c.Construct, struct: c.Struct) -> str | None:
     return None
 
 
-@functools.lru_cache(MAX_CACHED_LAYOUTS)
+@functools.lru_cache(CACHE_SIZE)
 def count_field_names(struct: c.Struct) -> frozenset[str]:
     """Return the unqualified names of all count fields in a struct and its nested structs."""
     names = set()

@@ -23,6 +23,7 @@ from ..wire.header_names import PREFIX
 from ..wire.layout import REQUEST_HEADER
 from ..wire.parts import pieces
 from .boundaries import integers_between, lengths
+from .constructs import CACHE_SIZE
 from .mutations import Lie, Site, mutation_sites
 from .printing import Printed
 from .services import Service, Services, is_built_in, resolve_services, select_names
@@ -279,7 +280,7 @@ def _almost_valid(draw: st.DrawFn, frames: st.SearchStrategy[Frame]) -> AlmostVa
             length += 1
         return AlmostValid(frame, kind, "length", length)
     candidates = sites[kind]
-    if any(site.is_in_list for site in candidates):
+    if any(site.is_abridged for site in candidates):
         # Visiting every item of a long list is slow, so we only do that if an item can be chosen.
         candidates = [site for site in mutation_sites(frame.layout, data) if site.kind is kind]
     site = draw(st.sampled_from(candidates))
@@ -330,7 +331,7 @@ def frames(
     return st.one_of(valid_frames, almost_valid(valid_frames), arbitrary(services=services))
 
 
-@functools.cache
+@functools.lru_cache(CACHE_SIZE)
 def replacements(kind: Lie, size: int, integer_format: str) -> st.SearchStrategy[Any]:
     """Generate new values for a mutation site."""
     if kind is Lie.TERMINATOR and integer_format:

@@ -53,11 +53,8 @@ class Site(NamedTuple):
     size: int
     format: str = ""
     """The `struct` format string if these bytes hold an integer, or "" if they don't."""
-
-    @property
-    def is_in_list(self) -> bool:
-        """Whether the site is named after an item of a list, as in "node_list[0].nodeid"."""
-        return "[" in self.name
+    is_abridged: bool = False
+    """Whether the site is in or just after an abridged list, so that it stands for other sites."""
 
 
 def mutation_sites(layout: Layout, data: bytes, *, abridged: bool = False) -> Iterator[Site]:
@@ -67,20 +64,22 @@ def mutation_sites(layout: Layout, data: bytes, *, abridged: bool = False) -> It
     repeated items, as in `pieces`, but every kind of site still appears.
     """
     counts = count_field_names(layout.construct)
-    previous = ""
+    previous = None
     for piece in pieces(layout.construct, data, abridged=abridged):
-        if piece.is_name_length:
-            yield Site(piece.name, Lie.TERMINATOR, piece.start, piece.size, piece.field.fmtstr)
-        elif piece.name:
-            yield from _sites_of(piece, layout._header, is_count=piece.name.rpartition(".")[2] in counts)
-        elif previous and piece.size and isinstance(piece.field, c.Padded):
-            yield Site(previous, Lie.PADDING, piece.start, piece.size)
-        previous = piece.name
+        if piece.name:
+            for site in _sites_of(piece, layout._header, is_count=piece.name.rpartition(".")[2] in counts):
+                yield site._replace(is_abridged=True) if piece.is_abridged else site
+        elif previous and previous.name and piece.size and isinstance(piece.field, c.Padded):
+            # Padding is named after the previous field.
+            yield Site(previous.name, Lie.PADDING, piece.start, piece.size, is_abridged=previous.is_abridged)
+        previous = piece
 
 
 def _sites_of(piece: Piece, header: HeaderNames, *, is_count: bool) -> Iterator[Site]:
     field = piece.field
-    if prefix := _length_prefix(field):
+    if piece.is_name_length:
+        yield Site(piece.name, Lie.TERMINATOR, piece.start, piece.size, field.fmtstr)
+    elif prefix := _length_prefix(field):
         yield Site(piece.name, Lie.COUNT, piece.start, prefix.length, prefix.fmtstr)
     elif isinstance(field, _STRINGS):
         if piece.size:

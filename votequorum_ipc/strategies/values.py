@@ -21,7 +21,7 @@ from ..wire import Layout
 from ..wire.fields import CharArray, CountedField, CountOf, ListOf, MarName, Tupled, fixed_size, unnamed
 from .boundaries import integers_between, lengths
 from .combinators import weighted as weighted
-from .constructs import MAX_CACHED_LAYOUTS, count_field, is_derived, is_prefixed_array
+from .constructs import CACHE_SIZE, count_field, is_derived, is_prefixed_array
 
 RANGES: Final = {
     "b": (-(2**7), 2**7 - 1),
@@ -85,7 +85,7 @@ def register_strategy(
     fields_of.cache_clear()
 
 
-@functools.lru_cache(MAX_CACHED_LAYOUTS)
+@functools.lru_cache(CACHE_SIZE)
 def fields_of(layout: Layout, **chosen: st.SearchStrategy[Any]) -> st.SearchStrategy[dict[str, Any]]:
     """Generate the arguments for a layout's `encode`.
 
@@ -196,7 +196,7 @@ def texts(most_bytes: int) -> st.SearchStrategy[str]:
     return raw.map(lambda value: value.replace(b"\0", b"x").decode("utf-8", "surrogateescape"))
 
 
-@functools.cache
+@functools.lru_cache(CACHE_SIZE)
 def byte_strings(max_size: int) -> st.SearchStrategy[bytes]:
     """Generate byte strings of up to `max_size` bytes."""
     return _byte_strings(lengths(max_size), _PATTERNS)
@@ -207,7 +207,7 @@ def integers(code: str) -> st.SearchStrategy[int]:
     return integers_between(*RANGES[code])
 
 
-@functools.lru_cache(MAX_CACHED_LAYOUTS)
+@functools.lru_cache(CACHE_SIZE)
 def named_fields(layout: Layout) -> Mapping[str, c.Construct]:
     """Return the type of each field that a layout's `encode` takes."""
     declared = {field.name: unnamed(field) for field in layout.construct.subcons if field.name}
@@ -347,7 +347,7 @@ def _member_strategies(
     return strategies
 
 
-@functools.lru_cache(MAX_CACHED_LAYOUTS)
+@functools.lru_cache(CACHE_SIZE)
 def _counted_fields(struct: c.Struct) -> dict[str, list[str]]:
     """Map the name of each count field to the names of the fields that it counts."""
     counted: dict[str, list[str]] = {}

@@ -198,6 +198,8 @@ class Piece(NamedTuple):
     """The type of the field."""
     is_name_length: bool = False
     """Whether this is the `length` member of a `MarName`."""
+    is_abridged: bool = False
+    """Whether the field belongs to a list whose later items were skipped."""
 
 
 def pieces(declaration: c.Struct, data: bytes, *, abridged: bool = False) -> Iterator[Piece]:
@@ -253,10 +255,11 @@ def _expand(piece: Piece, stream: io.BytesIO, context: Context, abridged: bool) 
     elif members := _members(field):
         yield from _struct_pieces(members, stream, context, f"{piece.name}.", abridged)
     elif isinstance(field, ListOf | c.Array) and piece.value and (members := _members(field.subcon)):
-        if abridged and all(map(plain_format, members.subcons)):
+        if abridged and len(piece.value) > 2 and all(map(plain_format, members.subcons)):
             # Two items show everything that repeats, including the boundary between items.
-            for index in range(min(len(piece.value), 2)):
-                yield from _struct_pieces(members, stream, context, f"{piece.name}[{index}].", abridged)
+            for index in range(2):
+                for member in _struct_pieces(members, stream, context, f"{piece.name}[{index}].", abridged):
+                    yield member._replace(is_abridged=True)
         else:
             for index in range(len(piece.value)):
                 context["_index"] = index

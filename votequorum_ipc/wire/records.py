@@ -2,22 +2,31 @@
 
 from __future__ import annotations
 
-import functools
 import operator
 import re
+import weakref
 from collections import namedtuple
 from typing import Any
 
 from .header_names import PREFIX
 
+_record_types: weakref.WeakValueDictionary[tuple[str, tuple[str, ...]], type] = weakref.WeakValueDictionary()
 
-@functools.cache
+
 def record_type(title: str, fields: tuple[str, ...]) -> Any:
     """Return the named tuple class for a message.
 
     The class isn't an attribute of any module, so `pickle` can't find it by name. Instead, unpickling an
     instance calls this function to get the class.
     """
+    record = _record_types.get((title, fields))
+    if record is None:
+        record = _create_record_type(title, fields)
+        _record_types[title, fields] = record
+    return record
+
+
+def _create_record_type(title: str, fields: tuple[str, ...]) -> type:
     name = re.sub(r"\W|^(?=\d)", "_", title)
     record = namedtuple(name, fields, rename=True)  # type: ignore[misc]
     for index, field in enumerate(fields):
