@@ -54,10 +54,20 @@ def test_options_are_read_from_daemon(
     assert (found, report["running"]["quorate"]) == (code, False)
 
 
-@pytest.mark.parametrize(("timeout", "warns"), [(None, False), (40_000, True)])
-def test_qnetd_timeouts_are_checked(start_daemon: StartDaemon, timeout: int | None, warns: bool) -> None:
-    device = Device(timeout=timeout, options={"host": "127.0.0.1"})
-    code, report = checked(start_daemon(Config(nodes=TWO, device=device)))
+@pytest.mark.parametrize(
+    ("token", "timeout", "sync_timeout", "warns"),
+    [
+        (3000, None, None, False),
+        (3000, 40_000, None, True),
+        (1000, None, 6000, True),
+        (10_000, None, 5000, False),
+    ],
+)
+def test_qnetd_timeouts_are_checked(
+    start_daemon: StartDaemon, token: int, timeout: int | None, sync_timeout: int | None, warns: bool
+) -> None:
+    device = Device(timeout=timeout, sync_timeout=sync_timeout, options={"host": "127.0.0.1"})
+    code, report = checked(start_daemon(Config(nodes=TWO, device=device, totem={"token": token})))
     assert code == 0
     assert any("sync_timeout" in warning for warning in report["warnings"]) is warns
     assert ("interrupt quorum" in report["summary"]) is warns

@@ -25,7 +25,7 @@ from .remarks import (
     quorum_warnings,
     root_cause,
 )
-from .sections import LOGGER, LOGGING, Choice, KeyTypes, is_known
+from .sections import KNOWN_KEYS, LOGGER, LOGGING, Choice, KeyTypes, is_known
 from .totem import check_totem, crypto
 
 AS_SIMULATED: Final = {("totem.version", "2"), ("totem.transport", "knet")}
@@ -147,9 +147,21 @@ def parse_corosync_conf(text: str | bytes, release: Release = REFERENCE) -> Coro
 
 def running_conf(keys: Mapping[str, Value]) -> CorosyncConf:
     """Return the configuration of a running corosync daemon, given its cmap keys."""
-    entries = {name: FileKey(value, 0) for name, value in keys.items() if isinstance(value, (int, str))}
+    entries = {}
+    for name, value in keys.items():
+        if isinstance(value, (int, str)):
+            entries[name] = FileKey(value, 0, _running_type(name, value))
     cluster = _cluster_config(entries, read_nodes(entries))
     return CorosyncConf(cluster=cluster, ipc_type=None, warnings=tuple(quorum_warnings(entries, cluster)))
+
+
+def _running_type(name: str, value: int | str) -> ValueType:
+    """Return the type that a key would have in a file. Totem ignores a number of any other type."""
+    section, _, key = name.rpartition(".")
+    known_type = KNOWN_KEYS.get(section, {}).get(key)
+    if isinstance(value, int) and isinstance(known_type, ValueType):
+        return known_type
+    return ValueType.STRING
 
 
 def mistakes_of(conf: CorosyncConf) -> list[Mistake]:
