@@ -70,6 +70,20 @@ def test_no_false_alarm(text: str, options: list[str], tmp_path: Path) -> None:
     assert "sync_timeout" not in json.dumps(checked(tmp_path, text, *options))
 
 
+@pytest.mark.parametrize("sync_timeout", [5400, 5500])
+def test_narrow_margin_warns(sync_timeout: int, tmp_path: Path) -> None:
+    """The timeouts add up to qnetd's 12 s, but real survivors lose quorum."""
+    [warning] = checked(tmp_path, qnetd_conf(sync_timeout=sync_timeout))["warnings"]
+    assert re.search(r"can lose quorum for up to 0\.\d+ s", warning)
+
+
+@pytest.mark.parametrize("algorithm", ["2nodelms", "ffsplit"])
+def test_verdict_names_2nodelms_limit(algorithm: str, tmp_path: Path) -> None:
+    report = checked(tmp_path, qnetd_conf(algorithm=algorithm))
+    [verdict] = [each for each in report["verdicts"] if each["name"] == "one failure ends it"]
+    assert ("tie-breaker node" in verdict["text"]) is (algorithm == "2nodelms")
+
+
 def test_majority_is_not_interrupted(tmp_path: Path) -> None:
     """Three of four nodes don't need the device's vote, but two do."""
     output = run(write(tmp_path, qnetd_conf(40_000, nodes=4))).stdout

@@ -34,8 +34,8 @@ def _vote_gap(config: ClusterConfig, kind: DeviceKind | None) -> float:
         return 0.0
     if len(config.nodes) == 1 or device.votes == 0:
         return 0.0
-    wait = _membership_delay(config) + device.sync_timeout
-    return max(0, _vote_delay(kind, device.timeout) - wait) / 1000
+    shortest_wait = _membership_delay(config) - _hold(config) + device.sync_timeout
+    return max(0, _vote_delay(kind, device.timeout) - shortest_wait) / 1000
 
 
 def interruption(cluster: HealthyCluster, failure: Failure) -> float:
@@ -50,10 +50,13 @@ def interruption(cluster: HealthyCluster, failure: Failure) -> float:
 
 
 def describe_duration(config: ClusterConfig, gap: float) -> str:
-    """Return a phrase that says how long quorum is lost if qnetd's vote is `gap` seconds late."""
+    """Return a phrase that says how long quorum is lost if qnetd's vote is up to `gap` seconds late."""
     if config.wait_for_all:
         return "until all nodes are back (wait_for_all)"
-    return f"for about {gap:g} s"
+    nominal_gap = gap - _hold(config) / 1000
+    if nominal_gap > 0:
+        return f"for about {nominal_gap:g} s"
+    return f"for up to {gap:g} s"
 
 
 def timeout_warning(config: ClusterConfig, kind: DeviceKind | None) -> str | None:
@@ -65,17 +68,18 @@ def timeout_warning(config: ClusterConfig, kind: DeviceKind | None) -> str | Non
     assert kind is not None
     delay = _vote_delay(kind, config.device.timeout)
     wait = _membership_delay(config) + config.device.sync_timeout
+    hold = _hold(config)
 
     remedy = f"sync_timeout: {delay} (but sbd can reboot every node if that exceeds its watchdog timeout)"
     for timeout in _SUGGESTED_TIMEOUTS:
-        if timeout <= config.device.sync_timeout and _vote_delay(kind, timeout) < wait:
+        if timeout <= config.device.sync_timeout and _vote_delay(kind, timeout) < wait - hold:
             remedy = f"timeout: {timeout}, or else {remedy}"
             break
     return (
         f"after a crash, nodes that need the device's vote can lose quorum {describe_duration(config, gap)}: "
         f"corosync-qnetd takes up to {delay / 1000:g} s to vote, but corosync only waits {wait / 1000:g} s "
-        f"(token + consensus + sync_timeout). In the device section, set {remedy}. "
-        "While all nodes are up, reload, and then restart corosync-qdevice on each node"
+        f"(token + consensus + sync_timeout), or up to {hold / 1000:.1f} s less on an idle ring. "
+        f"In the device section, set {remedy}"
     )
 
 
@@ -88,3 +92,8 @@ def _membership_delay(config: ClusterConfig) -> int:
     """Return the time from a crash until the survivors form a new ring, in milliseconds."""
     totem = totem_settings(file_keys(config), len(config.nodes))
     return totem["token"] + totem["consensus"]
+
+
+def _hold(config: ClusterConfig) -> int:
+    """Return how long the token timeout of an idle ring can have been running at a crash, in milliseconds."""
+    return totem_settings(file_keys(config), len(config.nodes))["hold"]

@@ -51,7 +51,9 @@ class Result:
         if error := startup_error(conf.cluster):
             warnings.append(f"corosync-qdevice would fail to start: {error}")
         if warning := timeout_warning(conf.cluster, self.report.device):
-            warnings.append(warning)
+            warnings.append(
+                f"{warning}. While all nodes are up, reload, and then restart corosync-qdevice on each node"
+            )
         if self.source.status is not None:
             warnings.extend(runtime_changes(conf.cluster, self.source.status))
         return warnings
