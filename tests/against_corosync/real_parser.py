@@ -59,7 +59,8 @@ class RealParser(Daemon):
     def _reading(self) -> Reading | None:
         """Return the result, or None if it isn't available yet."""
         if not self.alive:
-            return Reading(refusal=self.log_text() or "corosync exited without an error message")
+            # Callers search this text for "error", to learn whether corosync gave a reason.
+            return Reading(refusal=self.log_text() or "corosync exited silently")
         if self.handshake("cmap") != 0 or self.handshake("quorum") != 0:
             return None
         with self.namespace(), CMap() as cmap:
