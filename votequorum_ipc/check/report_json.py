@@ -13,7 +13,7 @@ All keys are always present. Values that do not apply are null.
   - `nodes`: the nodes that fail.
   - `device`: whether the quorum device fails.
   - `cut_off`: true if the nodes are isolated from the network, or false if they crash.
-  - `goes_on`: the nodes that stay quorate.
+  - `goes_on`: the nodes that stay quorate, unless corosync-qdevice's timeouts interrupt their quorum.
   - `alike`: the number of equivalent sets of nodes, including this set.
 
 - `fatal_sets`: the minimal sets of failures that cause loss of quorum, in the same format as `failures`.
@@ -22,6 +22,7 @@ All keys are always present. Values that do not apply are null.
 
   - `name`, `meaning`: the property's name and definition.
   - `outcome`: CANNOT_HAPPEN, HAPPENS, NOT_WITHIN (shown as "not found" in the report) or UNSETTLED.
+    CANNOT_HAPPEN includes "depends on timing"; `text` then describes the interruption.
   - `caveat`: why real daemons might not reproduce the counterexample, or an empty string. If there is a
     caveat, the report shows HAPPENS as "possible".
   - `text`: an explanation of the outcome.
