@@ -106,6 +106,46 @@ def test_clock_waits_for_short_threads():
     assert finished_at == [step / 32 for step in range(100)]
 
 
+def test_clock_waits_for_thread_that_just_woke(monkeypatch):
+    """The thread finishes its work just after the kernel has reported twice that it sleeps."""
+    read_activity = threads._read_activity
+    activities = []
+    finished_at = []
+    wakeup = threading.Event()
+    idle = threading.Condition()
+
+    def work(report):
+        wakeup.wait(60)
+        report()
+        with idle:
+            idle.notify()
+            idle.wait()
+
+    def read_and_wake(thread):
+        activity = read_activity(thread)
+        if thread.name == "sleeper" and not wakeup.is_set():
+            if activity.is_asleep and activity in activities:
+                with idle:
+                    wakeup.set()
+                    idle.wait()
+            activities.append(activity)
+        return activity
+
+    async def measure(address, state):
+        await trio.sleep(1)
+        done = trio.Event()
+        report = functools.partial(trio.lowlevel.current_trio_token().run_sync_soon, done.set)
+        threading.Thread(target=work, args=[report], name="sleeper", daemon=True).start()
+        await done.wait()
+        finished_at.append(trio.current_time())
+        with idle:
+            idle.notify()
+
+    monkeypatch.setattr(threads, "_read_activity", read_and_wake)
+    check(measure)
+    assert finished_at == [1]
+
+
 def test_clock_waits_for_pool_of_earlier_run():
     finished_at = []
 

@@ -96,7 +96,9 @@ class ThreadMonitor(trio.abc.Instrument):
 
         In that case, trio has already seen everything that they have sent to it.
         """
-        if not self._have_slept() or self.working():
+        # Ask the kernel last. Otherwise, a thread could finish after that, and its stack would look idle.
+        working = self.working()
+        if not self._have_slept() or working:
             return False
         # A thread that has exited since trio's last poll may have sent something too.
         return threading.active_count() == self._thread_count
