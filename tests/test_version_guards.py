@@ -27,9 +27,11 @@ def connect(request, client, **options):
 
 def call(request, client, method, *args):
     """A case in which a method of the client sends `request`."""
+    # With the default model, the guard in `initialize` would keep the method from running.
+    options = {"model": 0} if client is Quorum else {}
 
     async def send(address):
-        async with client.initialize(address=address) as handle:
+        async with client.initialize(address=address, **options) as handle:
             await getattr(handle, method)(*args)
 
     return pytest.param(request, send, id=f"{client.__name__}.{method}")
