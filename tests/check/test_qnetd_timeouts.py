@@ -84,6 +84,15 @@ def test_verdict_names_2nodelms_limit(algorithm: str, tmp_path: Path) -> None:
     assert ("tie-breaker node" in verdict["text"]) is (algorithm == "2nodelms")
 
 
+@pytest.mark.parametrize(
+    ("algorithm", "options", "warns"),
+    [("2nodelms", [], True), ("2nodelms", ["--device", "lms"], False), ("ffsplit", [], False)],
+)
+def test_2nodelms_warns(algorithm: str, options: list[str], warns: bool, tmp_path: Path) -> None:
+    report = checked(tmp_path, qnetd_conf(algorithm=algorithm), *options)
+    assert any("tie-breaker node" in warning for warning in report["warnings"]) is warns
+
+
 def test_majority_is_not_interrupted(tmp_path: Path) -> None:
     """Three of four nodes don't need the device's vote, but two do."""
     output = run(write(tmp_path, qnetd_conf(40_000, nodes=4))).stdout
