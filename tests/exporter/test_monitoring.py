@@ -7,13 +7,10 @@ import json
 import re
 import socket
 import subprocess
-import urllib.error
 import urllib.parse
-import urllib.request
 from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import pytest
 import trio
@@ -21,6 +18,7 @@ import trio
 from harness.waiting import DEADLINE, eventually
 from tools.monitoring import day
 from tools.monitoring.document import ALERTS, DOCUMENT, NAME, alerts, document
+from tools.monitoring.replay import Prometheus
 from votequorum_ipc.cli.health import FIGURES, judged
 from votequorum_ipc.exporter.metrics import METRICS
 from votequorum_ipc.node.overview import Observer
@@ -88,23 +86,8 @@ async def test_margin_alert_agrees_with_health(
     assert ("QuorumMarginZero" in firing_alerts(overviews, tmp_path)) == is_zero
 
 
-class Prometheus:
-    """A running Prometheus."""
-
-    def __init__(self, port: int) -> None:
-        self._url = f"http://127.0.0.1:{port}/api/v1/query"
-
-    def query(self, expression: str) -> list[Any]:
-        """Evaluate an expression and return its series. Raise `OSError` if the expression is invalid."""
-        quoted = urllib.parse.urlencode({"query": expression})
-        try:
-            answer = urllib.request.urlopen(f"{self._url}?{quoted}", timeout=10)
-        except urllib.error.HTTPError as error:
-            error.close()  # The exception keeps the response open.
-            raise
-        with answer:
-            result: list[Any] = json.load(answer)["data"]["result"]
-        return result
+class LivePrometheus(Prometheus):
+    """A Prometheus that is scraping, so that its results change."""
 
     def wait_for(self, expression: str, value: str) -> None:
         """Block until an expression has this value."""
@@ -124,7 +107,7 @@ class Prometheus:
 @contextlib.contextmanager
 def prometheus(
     directory: Path, *targets: str, prefix: Sequence[str] = (), seconds: int = 1
-) -> Iterator[Prometheus]:
+) -> Iterator[LivePrometheus]:
     """Run a Prometheus server that scrapes `targets` for the duration of a `with` block.
 
     `seconds` is the scrape and rule evaluation interval. `prefix` is prepended to the server's command line.
@@ -147,7 +130,7 @@ def prometheus(
     ]
     with subprocess.Popen(argv) as process:
         try:
-            yield Prometheus(port)
+            yield LivePrometheus(port)
         finally:
             process.terminate()
 

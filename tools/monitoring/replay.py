@@ -23,8 +23,10 @@ class Prometheus:
     def __init__(self, port: int) -> None:
         self._url = f"http://127.0.0.1:{port}/api/v1"
 
-    def query(self, expression: str, time: int) -> list[Any]:
-        """Return the series of an instant query."""
+    def query(self, expression: str, time: int | None = None) -> list[Any]:
+        """Return the series of an instant query, by default for the present."""
+        if time is None:
+            return self._get("query", query=expression)
         return self._get("query", query=expression, time=time)
 
     def query_range(self, expression: str, start: int, end: int, step: int) -> list[Any]:
@@ -40,7 +42,7 @@ class Prometheus:
     def _get(self, path: str, **parameters: object) -> list[Any]:
         url = f"{self._url}/{path}?{urllib.parse.urlencode(parameters)}"
         try:
-            response = urllib.request.urlopen(url, timeout=30)
+            response = urllib.request.urlopen(url, timeout=10)
         except urllib.error.HTTPError as error:
             error.close()  # The exception keeps the response open.
             raise
