@@ -249,7 +249,7 @@ def test_status_command_shows_who_holds_the_lease(served: Served, tmp_path: Path
     ("page", "program"),
     [
         ("run-while-quorate", slice(1, 2)),
-        ("../quorum-devices", slice(-1, None)),
+        ("../quorum-devices", slice(1, 2)),
     ],
 )
 def test_pytest_examples_pass(tmp_path: Path, page: str, program: slice) -> None:
