@@ -1,6 +1,7 @@
 """Programs with planted bugs, to check that the manual's fuzzing recipes really find bugs.
 
-The `applications` package has the programs that run under cluster faults. The others are written in C.
+The `applications` package has the programs that run under cluster faults, and `parsers` has a hand-written
+parser. The others are written in C.
 
 Each set of C programs is a directory with client.c, server.c and bugs.toml. For each program, bugs.toml lists
 its libraries, its arguments and the names of its bugs, and can name a `source` in another directory. An
@@ -25,7 +26,7 @@ from hypothesis import strategies as st
 
 from harness.markdown import code_blocks
 
-ROLES: Final = ("client", "server", "application")
+ROLES: Final = ("client", "server", "application", "parser")
 NO_BUG: Final = "none"
 
 DIRECTORY: Final = Path(__file__).parent
@@ -84,7 +85,16 @@ class Program:
 
 
 def seeded(recipe: dict[str, Any], role: str, number: int) -> Callable[[], None]:
-    """Return the recipe's test, with a fixed seed."""
+    """Return the recipe's test, with a fixed seed. A parser's tests run in order, until one fails."""
+    if role == "parser":
+        tests = [seed(number)(test) for name, test in recipe.items() if name.startswith("test_")]
+
+        def run_tests() -> None:
+            for test in tests:
+                test()
+
+        return run_tests
+
     test: Callable[[], None] = recipe[f"test_{role}"]
     if hasattr(test, "hypothesis"):
         return seed(number)(test)
@@ -99,9 +109,11 @@ def seeded(recipe: dict[str, Any], role: str, number: int) -> Callable[[], None]
 
 def passes(recipe: dict[str, Any], role: str, case: object) -> bool:
     """Return whether the recipe's test passes for a single case."""
-    test = recipe[f"test_{role}"]
+    test: Any = recipe.get(f"test_{role}")
     try:
-        if hasattr(test, "hypothesis"):
+        if role == "parser":
+            recipe["check_parser"](case)
+        elif hasattr(test, "hypothesis"):
             test.hypothesis.inner_test(case)
         else:
             recipe["given"] = lambda _: given(st.just(case))

@@ -16,7 +16,7 @@ import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import click
 from hypothesis.errors import Flaky
@@ -25,12 +25,25 @@ from votequorum_ipc.fuzzing import runs
 from votequorum_ipc.fuzzing.engine import EngineCase, current_case
 from votequorum_ipc.ring.files import SHM_DIRECTORY
 
-from . import DIRECTORY, NO_BUG, ROLES, Program, passes, seeded
+from . import DIRECTORY, NO_BUG, ROLES, Program, parsers, passes, seeded
 from .applications import APPLICATIONS
 
 TRANSPORTS: Final = ("shm", "socket")
 
-MIN_DETECTION_RATES: Final = {"client": 0.8, "server": 0.8, "application": 0.9}
+
+class Goal(NamedTuple):
+    """The minimum share of runs that must find their bug, for a group of programs."""
+
+    programs: str
+    rate: float
+
+
+GOALS: Final = {
+    "client": Goal("C programs", 0.8),
+    "server": Goal("C programs", 0.8),
+    "application": Goal("applications", 0.9),
+    "parser": Goal("parsers", 0.9),
+}
 
 
 class _Stop(BaseException):
@@ -117,6 +130,14 @@ def subjects(directory: Path, role: str, transports: list[str]) -> Iterator[Subj
         for application in APPLICATIONS.get(directory.name, []):
             for bug in (application.name, NO_BUG):
                 yield Subject(application.name, bug, "shm", application.load_recipe)
+        return
+    if role == "parser":
+        if directory.name == parsers.SET:
+            for service, bugs in parsers.BUGS.items():
+                for bug in [*bugs, NO_BUG]:
+                    yield Subject(
+                        f"{service} parser", bug, "", functools.partial(parsers.load_recipe, service)
+                    )
         return
     program = Program.load(directory, role)
     with tempfile.TemporaryDirectory(prefix="fuzz-planted-") as build_directory:
@@ -217,13 +238,13 @@ def main(
     passes the same case.
 
     The exit status is 1 if too few of a set's runs find their bug within the limit (80% for C programs, 90%
-    for applications), if a correct program fails, or if files are left behind in /dev/shm.
+    for the others), if a correct program fails, or if files are left behind in /dev/shm.
     """
     click.echo("| set | program | bug | transport | found | cases | seconds | CPU seconds |")
     click.echo("|---|---|---|---|---|--:|--:|--:|")
     problems = []
-    # The results of the runs with a bug, by set and by the detection rate that they must reach.
-    goals: dict[tuple[str, float], list[Run]] = {}
+    # The results of the runs with a bug, by set and by the goal that they must reach.
+    goals: dict[tuple[str, Goal], list[Run]] = {}
     directories = sets or sorted(path.parent for path in DIRECTORY.glob("*/bugs.toml"))
     for directory, role in itertools.product(directories, roles):
         buggy: list[Run] = []
@@ -250,11 +271,11 @@ def main(
                 problems.append(f"a correct program failed: {' '.join(names)}")
         if buggy:
             click.echo(table_row([directory.name, role, "all bugs", ""], buggy))
-        goals.setdefault((directory.name, MIN_DETECTION_RATES[role]), []).extend(buggy)
+        goals.setdefault((directory.name, GOALS[role]), []).extend(buggy)
     problems += [
-        f"goal of {rate:.0%} not met: {name}"
-        for (name, rate), results in goals.items()
-        if sum(run.in_time for run in results) < rate * len(results)
+        f"goal of {goal.rate:.0%} not met: {name}, {goal.programs}"
+        for (name, goal), results in goals.items()
+        if sum(run.in_time for run in results) < goal.rate * len(results)
     ]
     problems += [f"file left behind: {path}" for path in leftover_files()]
     if problems:

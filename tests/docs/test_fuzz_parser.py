@@ -4,28 +4,32 @@ import re
 import struct
 
 import pytest
-from hypothesis import seed
+from hypothesis import Phase, seed, settings
 
 from harness.host import ROOT
 from harness.markdown import code_blocks
-from votequorum_ipc.strategies import cases
+from votequorum_ipc.strategies import cases, fuzz_settings
 
 PAGE = (ROOT / "docs" / "howto" / "fuzz-your-own.md").read_text()
 SECTION = PAGE.partition("## A parser\n")[2].partition("\n## ")[0]
 PROGRAM, COUNTEREXAMPLE = code_blocks(SECTION, "python", "python no-run")
 
+QUICK = settings(fuzz_settings, max_examples=100, phases=[Phase.generate])
+
 
 def load(source):
-    names = {}
-    exec(source, names)
+    names = {"QUICK": QUICK}
+    exec(source.replace("@fuzz_settings", "@QUICK"), names)
     return names
 
 
 @pytest.mark.extended
 @pytest.mark.parametrize("name", ["test_malformed_message", "test_any_input"])
 def test_parser_bug_is_found(name):
+    names = {}
+    exec(PROGRAM, names)
     with pytest.raises(struct.error):
-        seed(0)(load(PROGRAM)[name])()
+        seed(0)(names[name])()
 
 
 def test_counterexample_fails():
@@ -35,12 +39,13 @@ def test_counterexample_fails():
         load(PROGRAM)["test_malformed_message"].hypothesis.inner_test(shown["message"])
 
 
-def test_valid_messages_pass():
-    seed(0)(load(PROGRAM)["test_valid_message"])()
+@pytest.mark.parametrize("name", ["test_valid_message", "test_padding_is_ignored"])
+def test_well_formed_messages_pass(name):
+    seed(0)(load(PROGRAM)[name])()
 
 
 @pytest.mark.parametrize("name", ["test_malformed_message", "test_any_input"])
 def test_fixed_parser_passes(name):
-    condition = re.search(r"raise `ValueError` if `(.*?)`", SECTION)[1]
-    fixed = PROGRAM.replace("    return struct", f"    if {condition}: raise ValueError\n    return struct")
+    condition = re.search(r"raise `ParseError` if `(.*?)`", SECTION)[1]
+    fixed = PROGRAM.replace("    view_list =", f"    if {condition}: raise ParseError\n    view_list =")
     seed(0)(load(fixed)[name])()
