@@ -1,20 +1,75 @@
 """Check docs/howto/use-the-client.md, and the version of its program in examples/."""
 
 import asyncio
+import inspect
 import re
 import sys
+from typing import get_args, get_type_hints
 
 import pytest
 
+import votequorum_ipc
 from harness.config import Config, Device, Node
 from harness.host import ROOT
 from harness.markdown import code_blocks
 from harness.waiting import DEADLINE
-from votequorum_ipc import DispatchFlags, QuorumNotification, TryAgain, Votequorum, blocking
+from votequorum_ipc import DispatchFlags, NodeInfo, Quorum, QuorumNotification, TryAgain, Votequorum, blocking
+from votequorum_ipc.types import QuorumEvent, VotequorumEvent
 
 EXAMPLE = ROOT / "examples" / "votequorum_client.py"
 PAGE = (ROOT / "docs" / "howto" / "use-the-client.md").read_text()
 [PROGRAM] = code_blocks(PAGE, "python")
+
+
+def tables(first_heading: str) -> list[list[list[str]]]:
+    """Return the rows of each table whose first column is `first_heading`, without the backticks."""
+    found = []
+    for body in re.findall(rf"^\| {first_heading} \|.*\n.*\n((?:\|.*\n)+)", PAGE, re.MULTILINE):
+        lines = body.replace("`", "").splitlines()
+        found.append([line.strip("| ").split(" | ") for line in lines])
+    return found
+
+
+NODE_INFO_FIELDS, EVENT_FIELDS = tables("field")
+VOTEQUORUM_EVENTS, QUORUM_EVENTS = tables("event")
+
+
+def typed_fields(rows: list[list[str]]) -> list[tuple[str, object]]:
+    """Return the name and the type of each field, looking the type up as a reader would import it."""
+    return [(name, eval(annotation, dict(vars(votequorum_ipc)))) for name, annotation, _ in rows]
+
+
+def test_node_info_fields_documented():
+    assert typed_fields(NODE_INFO_FIELDS) == list(get_type_hints(NodeInfo).items())
+
+
+@pytest.mark.parametrize(
+    ("rows", "events"),
+    [(VOTEQUORUM_EVENTS, VotequorumEvent), (QUORUM_EVENTS, QuorumEvent)],
+    ids=["votequorum", "quorum"],
+)
+def test_events_documented(rows, events):
+    documented = {name: fields.split(", ") for name, _, _, fields in rows}
+    assert documented == {event.__name__: list(get_type_hints(event)) for event in get_args(events)}
+
+
+def test_event_field_types_documented():
+    fields = set()
+    for event in get_args(VotequorumEvent | QuorumEvent):
+        fields.update(get_type_hints(event).items())
+    assert set(typed_fields(EVENT_FIELDS)) == fields
+
+
+@pytest.mark.parametrize(
+    ("rows", "client"),
+    [(VOTEQUORUM_EVENTS, Votequorum), (QUORUM_EVENTS, Quorum)],
+    ids=["votequorum", "quorum"],
+)
+def test_callbacks_documented(rows, client):
+    parameters = inspect.signature(client.initialize).parameters
+    assert {callback for _, callback, _, _ in rows} == {
+        name for name in parameters if name.endswith("_notify")
+    }
 
 
 @pytest.mark.parametrize("arguments", [["-c", PROGRAM], [str(EXAMPLE)]], ids=["page", "file"])
