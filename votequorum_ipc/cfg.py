@@ -1,9 +1,10 @@
 """Client for the cfg service: query links and addresses, reload the configuration, and shut nodes down.
 
-For each libcfg function, there is a method with the same name. The C structs are represented by named tuples
-in `types`. Strings from corosync are returned unchanged. Most calls involve only the local daemon, but
-`reload_config` waits for a message to travel around the totem ring, and `try_shutdown` waits for replies from
-the clients that track shutdowns. See corosync's include/corosync/cfg.h and include/corosync/ipc_cfg.h.
+The methods are named after libcfg's functions, except that `fd_get` is `fileno`. The C structs are
+represented by named tuples in `types`. Strings from corosync are returned unchanged. Most calls involve only
+the local daemon, but `reload_config` waits for a message to travel around the totem ring, and `try_shutdown`
+waits for replies from the clients that track shutdowns. See corosync's include/corosync/cfg.h and
+include/corosync/ipc_cfg.h.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Client for the quorum service, which reports quorum and membership for any quorum provider.
 
-For each libquorum function, there is a method with the same name. A handle uses one of two notification
-models. Model 0 has a single notification, with the ring sequence number and the members. Model 1 (corosync
-3.1.0 and later) adds full ring ids and a node list notification that reports which nodes joined or left. See
-corosync's quorum.h and the quorum_*(3) man pages.
+Most methods are named after libquorum's functions; docs/reference/c-api.md has the complete mapping. A handle
+uses one of two notification models. Model 0 has a single notification, with the ring sequence number and the
+members. Model 1 (corosync 3.1.0 and later) adds full ring ids and a node list notification that reports which
+nodes joined or left. See corosync's quorum.h and the quorum_*(3) man pages.
 """
 
 from __future__ import annotations

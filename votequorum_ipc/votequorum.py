@@ -1,7 +1,7 @@
 """Client for the votequorum service: query and change votes, track quorum, and act as a quorum device.
 
-For each libvotequorum function, there is a method with the same name. See corosync's
-include/corosync/votequorum.h and the votequorum_*(3) man pages.
+Most methods are named after libvotequorum's functions; docs/reference/c-api.md has the complete mapping. See
+corosync's include/corosync/votequorum.h and the votequorum_*(3) man pages.
 """
 
 from __future__ import annotations
@@ -288,13 +288,15 @@ class Votequorum(Handle[VotequorumEvent]):
 
         Args:
             name: The name of the registered device.
-            cast_vote: Whether the device casts its vote. As in C, any nonzero uint32 counts as true.
+            cast_vote: Whether the device casts its vote. The value is converted with `int`. As in C, any
+                nonzero uint32 counts as true.
             ring_id: The ring id from the latest `NodelistNotification`.
 
         Raises:
             MessageError: The ring id is outdated.
             NotExist: No device is registered.
-            InvalidParam: The device has a different name, or `cast_vote` or `ring_id` is invalid.
+            InvalidParam: The device has a different name, `cast_vote` is outside the range of a uint32, or
+                `ring_id` is invalid.
             Access: The configuration does not allow a quorum device.
         """
         try:
