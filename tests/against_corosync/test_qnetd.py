@@ -157,6 +157,7 @@ def predicted_steps(model: DeviceModel, last: StoryStep) -> Iterator[StoryStep]:
     [
         ("ffsplit", 2),
         ("lms", 2),
+        ("2nodelms", 2),
         pytest.param("ffsplit", 3, marks=pytest.mark.thorough),
         pytest.param("lms", 3, marks=pytest.mark.thorough),
     ],
@@ -185,7 +186,7 @@ def test_real_qnetd_makes_every_predicted_choice(
 
 
 @pytest.mark.parametrize("steps", [150, pytest.param(3000, marks=pytest.mark.thorough)])
-@pytest.mark.parametrize("kind", ["ffsplit", "lms"])
+@pytest.mark.parametrize("kind", ["ffsplit", "lms", "2nodelms"])
 def test_two_nodes_get_only_predicted_votes(kind: str, steps: int, tmp_path: Path) -> None:
     """`check` rules out a split brain for two nodes, so no race may have an outcome that the model lacks."""
     model = DeviceModel(DeviceKind(kind), (1, 2))
@@ -200,6 +201,8 @@ def test_two_nodes_get_only_predicted_votes(kind: str, steps: int, tmp_path: Pat
             else:
                 before, rings = rings, rng.choice(list(next_rings((1, 2), rings)))
                 expected = set(model.choices(rings, True, votes, before))
+                if kind == "2nodelms":
+                    expected.update(model.premature_choices(rings, votes, before))
             votes = qnetd.votes_after_race(rings, seed)
             assert votes in expected, rings
             assert len(rings) < 2 or len(votes) < 2
@@ -245,6 +248,16 @@ def test_real_lms_can_decide_prematurely(tmp_path: Path) -> None:
         step_with(model, None, after, everyone),
     )
     with Qnetd(tmp_path, (1, 2, 3), "lms", "lowest") as qnetd:
+        assert len(find_races(qnetd, story)) == len(story)
+
+
+def test_real_2nodelms_can_refuse_a_member(tmp_path: Path) -> None:
+    """Node 2 starts alone, and then reports the merge before node 1 does."""
+    model = DeviceModel(DeviceKind.TWO_NODE_LMS, (1, 2))
+    first = frozenset({1})
+    assert list(model.premature_choices(((1, 2),), first, ((1,), (2,)))) == [first]
+    story = tuple(step_with(model, None, rings, first) for rings in [((1,),), ((1,), (2,)), ((1, 2),)])
+    with Qnetd(tmp_path, (1, 2), "2nodelms", "lowest") as qnetd:
         assert len(find_races(qnetd, story)) == len(story)
 
 

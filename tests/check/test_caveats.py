@@ -30,7 +30,7 @@ def check_file(text: str, device: DeviceKind | None = None) -> Report:
     ("text", "name", "reason"),
     [
         (conf(2, "wait_for_all: 1", *CUSTOM), "stuck", "withhold its vote"),
-        (conf(2, *qnetd("2nodelms", "votes: 2")), "stuck", "2nodelms"),
+        (conf(2, *qnetd("2nodelms", "votes: 2")), "stuck", "between the reports"),
         pytest.param(
             conf(3, "wait_for_all: 1", *qnetd("lms")),
             "split brain",
@@ -88,7 +88,6 @@ def test_counterexample_uses_usual_message_order(nodes: int, tie_breaker: TieBre
         (conf(2, *qnetd("lms")), None, "corosync-qnetd is reachable from all running nodes or from none"),
         (conf(2, *qnetd("lms")), None, "no node is paused"),
         (conf(2, *qnetd("2nodelms")), None, "assuming that corosync-qnetd is reachable"),
-        (conf(2, *qnetd("2nodelms")), None, "the tie-breaker node doesn't crash"),
         (conf(2, *CUSTOM), DeviceKind.LMS, "no node is paused"),
         (conf(2, *CUSTOM), None, "votes for the surviving nodes and never votes for two partitions"),
         (conf(2, *CUSTOM), DeviceKind.CARELESS, "votes for the surviving nodes)"),

@@ -1,13 +1,17 @@
-"""`check` warns if corosync stops waiting for the device before corosync-qnetd votes."""
+"""`check` takes into account how long corosync-qnetd needs to notice a silent crash."""
 
 from __future__ import annotations
 
 import json
 import re
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
+
+from votequorum_ipc.check import DeviceKind, check
+from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 
 from .configurations import conf, run, with_totem, write
 
@@ -23,6 +27,22 @@ def qnetd_conf(
 def checked(directory: Path, text: str, *options: str) -> dict[str, Any]:
     [report] = json.loads(run(write(directory, text), "--json", "--no-remedies", *options).stdout)
     return report
+
+
+def with_wait_for_all(text: str) -> str:
+    return text.replace("device {", "wait_for_all: 1\ndevice {")
+
+
+def fatal_crashes(report: dict[str, Any]) -> set[int]:
+    """Return the nodes whose crash alone is fatal, according to the failure table.
+
+    Either no nodes or all nodes must be interchangeable.
+    """
+    fatal = set()
+    for failure in report["failures"]:
+        if len(failure["nodes"]) == 1 and not (failure["device"] or failure["cut_off"] or failure["goes_on"]):
+            fatal.update(failure["nodes"] if failure["alike"] == 1 else range(1, failure["alike"] + 1))
+    return fatal
 
 
 @pytest.mark.parametrize(
@@ -77,20 +97,37 @@ def test_narrow_margin_warns(sync_timeout: int, tmp_path: Path) -> None:
     assert re.search(r"can lose quorum for up to 0\.\d+ s", warning)
 
 
-@pytest.mark.parametrize("algorithm", ["2nodelms", "ffsplit"])
-def test_verdict_names_2nodelms_limit(algorithm: str, tmp_path: Path) -> None:
-    report = checked(tmp_path, qnetd_conf(algorithm=algorithm))
-    [verdict] = [each for each in report["verdicts"] if each["name"] == "one failure ends it"]
-    assert ("tie-breaker node" in verdict["text"]) is (algorithm == "2nodelms")
-
-
 @pytest.mark.parametrize(
-    ("algorithm", "options", "warns"),
-    [("2nodelms", [], True), ("2nodelms", ["--device", "lms"], False), ("ffsplit", [], False)],
+    ("token", "timeout", "tie_breaker", "measured"),
+    [
+        (3000, 10_000, "lowest", {1}),
+        (3000, 10_000, "highest", {2}),
+        (3000, 10_000, "2", {2}),
+        (3000, 10_000, "7", {1, 2}),
+        (10_000, 10_000, "lowest", set()),
+        (3000, 5000, "lowest", set()),
+        (3000, 3000, "lowest", set()),
+    ],
 )
-def test_2nodelms_warns(algorithm: str, options: list[str], warns: bool, tmp_path: Path) -> None:
-    report = checked(tmp_path, qnetd_conf(algorithm=algorithm), *options)
-    assert any("tie-breaker node" in warning for warning in report["warnings"]) is warns
+def test_2nodelms_crash_matches_measurement(token, timeout, tie_breaker, measured, tmp_path) -> None:
+    """`measured` has the nodes whose silent crash leaves a real survivor without quorum."""
+    text = with_totem(qnetd_conf(timeout, algorithm="2nodelms"), f"token: {token}")
+    report = checked(tmp_path, text.replace("host: q", f"host: q\ntie_breaker: {tie_breaker}"))
+    assert fatal_crashes(report) == measured
+    assert report["exit_code"] == (2 if measured else 0)
+    assert ("mistake a crash for a split" in json.dumps(report)) is bool(measured)
+    assert report["warnings"] == []
+
+
+def test_2nodelms_has_a_remedy(tmp_path: Path) -> None:
+    output = run(write(tmp_path, qnetd_conf(algorithm="2nodelms"))).stdout
+    assert re.search(r"node 1 crashes +quorum is lost", output)
+    assert "verified remedy: use an ffsplit quorum device" in output
+
+
+@pytest.mark.parametrize(("nodes", "device"), [(2, "2nodelms"), (4, "none")])
+def test_2nodelms_option_needs_two_nodes(nodes: int, device: str, tmp_path: Path) -> None:
+    assert checked(tmp_path, qnetd_conf(nodes=nodes), "--device", "2nodelms")["device"] == device
 
 
 def test_majority_is_not_interrupted(tmp_path: Path) -> None:
@@ -112,11 +149,26 @@ def test_remedies_close_the_gap(timeout: int, sync_timeout: int, algorithm: str,
         assert checked(tmp_path, re.sub(rf"\b{key}: \d+", f"{key}: {value}", text))["warnings"] == []
 
 
-def test_wait_for_all_prolongs_the_gap(tmp_path: Path) -> None:
-    text = qnetd_conf(40_000).replace("device {", "wait_for_all: 1\ndevice {")
-    output = run(write(tmp_path, text), "--no-remedies").stdout
-    assert "interrupt quorum until all nodes are back" in output
-    assert "for about" not in output
+@pytest.mark.parametrize("algorithm", ["ffsplit", "lms"])
+@pytest.mark.parametrize(("sync_timeout", "measured"), [(3000, {1, 2}), (5000, {1, 2}), (30_000, set())])
+def test_late_vote_is_fatal_with_wait_for_all(sync_timeout, measured, algorithm, tmp_path) -> None:
+    report = checked(tmp_path, with_wait_for_all(qnetd_conf(sync_timeout=sync_timeout, algorithm=algorithm)))
+    assert fatal_crashes(report) == measured
+    assert report["exit_code"] == (2 if measured else 0)
+    assert ("until all nodes are back" in "".join(report["warnings"])) is bool(measured)
+
+
+def test_late_vote_spares_a_majority(tmp_path: Path) -> None:
+    report = checked(tmp_path, with_wait_for_all(qnetd_conf(40_000, nodes=4)), "--faults", "1")
+    assert fatal_crashes(report) == set()
+    assert {len(failure["nodes"]) for failure in report["fatal_sets"] if not failure["device"]} == {2}
+
+
+def test_changed_options_keep_totem_timeouts() -> None:
+    """Remedies and plans check modified configurations."""
+    text = with_totem(qnetd_conf(sync_timeout=5000), "consensus: 6000")
+    config = replace(parse_corosync_conf(text).cluster, wait_for_all=True)
+    assert check(config, device=DeviceKind.FFSPLIT).exit_code == 0
 
 
 def test_text_and_html_show_the_gap(tmp_path: Path) -> None:

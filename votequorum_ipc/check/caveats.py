@@ -17,7 +17,7 @@ from .failures import FailureAnalysis
 from .healthy_cluster import HealthyCluster
 from .proofs import ruled_out
 from .properties import SPLIT_BRAIN
-from .qdevice_keys import device_kind, uses_2nodelms
+from .qdevice_keys import device_kind
 from .scenario import Story, StoryStep, occurs_in_usual_order
 
 # ffsplit withdraws its vote from one partition before it gives it to another. The lms algorithms don't, so a
@@ -25,15 +25,13 @@ from .scenario import Story, StoryStep, occurs_in_usual_order
 _REACHABLE: Final = "corosync-qnetd is reachable from all running nodes or from none"
 _QNETD_ASSUMPTIONS: Final = {
     DeviceKind.LMS: f"no node is paused, and that {_REACHABLE}; ffsplit is safer",
-    DeviceKind.EXCLUSIVE: _REACHABLE,  # 2nodelms
+    DeviceKind.TWO_NODE_LMS: _REACHABLE,
 }
 
 
 def caveat(cluster: HealthyCluster, story: Story) -> str:
     """Return why real daemons might not reproduce a counterexample, or "" if they can."""
     kind = None if cluster.device is None else cluster.device.kind
-    if kind is DeviceKind.EXCLUSIVE and uses_2nodelms(cluster.config):
-        return "the check lets the device vote for any one partition, but 2nodelms is more predictable"
     if kind in (DeviceKind.EXCLUSIVE, DeviceKind.CARELESS) and _lacks_only_the_vote(cluster, story[-1]):
         return "the quorum device would have to withhold its vote although all nodes are connected"
     if kind is DeviceKind.LMS and votes_for_refused_nodes(story):
@@ -107,10 +105,7 @@ def device_assumption(
 
     qnetd_assumption = _QNETD_ASSUMPTIONS.get(kind, "") if needs_exclusion else ""
     if kind is device_kind(config):
-        assumptions = [qnetd_assumption] if qnetd_assumption else []
-        if needs_vote and uses_2nodelms(config):
-            assumptions.append("the tie-breaker node doesn't crash; ffsplit is safer")
-        return ", and that ".join(assumptions)
+        return qnetd_assumption
     if kind is DeviceKind.NONE:
         return "the quorum device never votes"
     if cluster.device.is_qnetd:

@@ -24,7 +24,6 @@ from .healthy_cluster import HealthyCluster
 from .known_scenarios import try_known_scenarios
 from .proofs import ruled_out
 from .properties import BUILT_IN, SPLIT_BRAIN, Property
-from .qdevice_keys import uses_2nodelms
 from .qnetd_timeouts import describe_duration, interruption
 from .report import (
     BUILT_IN_NAMES,
@@ -273,11 +272,6 @@ def _single_failure_verdict(cluster: HealthyCluster, failures: Sequence[Failure]
     meaning = "quorum is lost when one node or the quorum device fails, or when one node is isolated"
     if not fatal:
         text = "every single failure was checked"
-        if uses_2nodelms(cluster.config):
-            text += (
-                ", but the model ignores that 2nodelms can leave the survivor without quorum "
-                "if the tie-breaker node crashes"
-            )
         return Verdict(ONE_FAILURE, meaning, Reachability.CANNOT_HAPPEN, text, is_bad=True)
     components = []
     for failure in fatal:
@@ -286,6 +280,11 @@ def _single_failure_verdict(cluster: HealthyCluster, failures: Sequence[Failure]
         else:
             components.append(name_equivalent_nodes(failure.nodeids, cluster.node_classes()))
     text = f"single points of failure: {'; '.join(dict.fromkeys(components))}"
+    for failure in fatal:
+        is_crash = not failure.device and not failure.cut_off
+        if is_crash and (cause := cluster.why_vote_is_lost(failure.nodeids)):
+            text += f" ({cause})"
+            break
     return Verdict(ONE_FAILURE, meaning, Reachability.HAPPENS, text, is_bad=True, stories=(fatal[0].story,))
 
 

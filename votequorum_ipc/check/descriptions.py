@@ -24,6 +24,7 @@ _MAX_LISTED_RUN: Final = 8
 _DEVICE_BEHAVIORS: Final = {
     DeviceKind.FFSPLIT: "votes for a partition with at least half of the nodes (ffsplit)",
     DeviceKind.LMS: "votes for the largest partition (lms)",
+    DeviceKind.TWO_NODE_LMS: "votes for the last running node (2nodelms)",
     DeviceKind.EXCLUSIVE: "votes for at most one partition at a time (exclusive)",
     DeviceKind.CARELESS: "may vote for any nodes, even in several partitions (careless)",
 }

@@ -4,26 +4,30 @@ Any program can register as a quorum device, and votequorum trusts it. The model
 well-behaved device to an adversarial one. `exclusive` covers every device that never votes for two
 partitions at the same time.
 
-`ffsplit` and `lms` follow corosync-qnetd, assuming that there are no heuristics and that qnetd is reachable
-either from all nodes or from none. See qnetd-algo-ffsplit.c, qnetd-algo-lms.c and qdevice-net-algo-lms.c in
-corosync-qdevice 3.0.3.
+`ffsplit`, `lms` and `2nodelms` follow corosync-qnetd, assuming that there are no heuristics and that qnetd is
+reachable either from all nodes or from none. See qnetd-algo-*.c and qdevice-net-algo-*.c in corosync-qdevice
+3.0.3. Their choices assume that qnetd notices a crash immediately; `crash_hazard` covers the other case.
 
 qnetd's lms algorithm only reconsiders a node's vote when that node's ring changes. This means that a small
 partition can keep the vote even after a larger partition has formed elsewhere and received the vote too.
 That takes three nodes, because lms refuses a node that starts alone while another partition has the vote.
 
-If `ffsplit` or `lms` has several choices, they are the outcomes of a race between the nodes' messages.
+If one of qnetd's algorithms has several choices, they are the outcomes of a race between the nodes' messages.
 tests/against_corosync/test_qnetd.py reproduces them with the real qnetd.
 """
 
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from itertools import chain
+from typing import Final
 
+from .._qnetd import QnetdTiming
 from ..cluster import ClusterConfig, TieBreaker
+from ..cluster.options import file_keys
+from ..cluster.totem import totem_settings
 
 Groups = tuple[tuple[int, ...], ...]
 """The members of each partition. Partitions are sorted by their first member."""
@@ -48,6 +52,36 @@ class DeviceKind(enum.StrEnum):
 
     This models the worst possible device.
     """
+    TWO_NODE_LMS = "2nodelms"
+    """qnetd's 2nodelms algorithm, which votes for the last of two nodes, or for the tie breaker in a split.
+
+    It never votes in a cluster of any other size.
+    """
+
+
+_QNETD_KINDS: Final = (DeviceKind.FFSPLIT, DeviceKind.LMS, DeviceKind.TWO_NODE_LMS)
+
+
+def totem_timeouts(config: ClusterConfig) -> dict[str, int]:
+    """Return the effective settings of the totem section."""
+    # `file_keys()` drops the file's totem section if a remedy or a plan has changed a quorum option.
+    return totem_settings({**config.file_keys, **file_keys(config)}, len(config.nodes))
+
+
+def qnetd_timing(config: ClusterConfig, kind: DeviceKind | None) -> QnetdTiming | None:
+    """Return the timing of corosync-qnetd with the algorithm `kind`, or None if the device isn't qnetd."""
+    device = config.device
+    if device is None or device.model != "net" or kind not in _QNETD_KINDS:
+        return None
+    totem = totem_timeouts(config)
+    return QnetdTiming(
+        algorithm=str(kind),
+        timeout=device.timeout,
+        sync_timeout=device.sync_timeout,
+        membership_delay=totem["token"] + totem["consensus"],
+        hold=totem["hold"],
+        wait_for_all=bool(config.wait_for_all),
+    )
 
 
 @dataclass(frozen=True)
@@ -59,8 +93,9 @@ class DeviceModel:
         nodeids: All nodes of the cluster.
         tie_breaker: Which node breaks ties. This can be the lowest id, the highest id, or a specific id.
         keeps_active: Whether ffsplit prefers the half that previously had the vote.
-        keeps_vote: If True, a node that loses contact with an lms device keeps the device's vote until the
-            node's ring changes.
+        keeps_vote: If True, a node that loses contact with qnetd keeps the device's vote until the node's
+            ring changes.
+        timing: The timeouts of corosync-qnetd, or None for any other device.
     """
 
     kind: DeviceKind
@@ -68,6 +103,7 @@ class DeviceModel:
     tie_breaker: TieBreaker | int = TieBreaker.LOWEST
     keeps_active: bool = True
     keeps_vote: bool = False
+    timing: QnetdTiming | None = None
 
     @classmethod
     def from_config(cls, kind: DeviceKind, config: ClusterConfig) -> DeviceModel:
@@ -77,6 +113,8 @@ class DeviceModel:
             entry = config.file_keys.get(f"quorum.device.net.{name}")
             return default if entry is None else str(entry.value)
 
+        if kind is DeviceKind.TWO_NODE_LMS and len(config.nodes) != 2:
+            kind = DeviceKind.NONE
         configured = setting("tie_breaker", "lowest")
         tie_breaker: TieBreaker | int = TieBreaker.LOWEST
         if configured == "highest":
@@ -84,8 +122,8 @@ class DeviceModel:
         elif configured.isdecimal():
             tie_breaker = int(configured)
         keeps_active = setting("keep_active_partition_tie_breaker", "on").lower() in ("on", "yes", "1")
-        keeps_vote = kind is DeviceKind.LMS and bool(config.wait_for_all)
-        return cls(kind, config.nodeids, tie_breaker, keeps_active, keeps_vote)
+        keeps_vote = kind is DeviceKind.TWO_NODE_LMS or (kind is DeviceKind.LMS and bool(config.wait_for_all))
+        return cls(kind, config.nodeids, tie_breaker, keeps_active, keeps_vote, qnetd_timing(config, kind))
 
     @property
     def special_nodes(self) -> tuple[int, ...]:
@@ -94,7 +132,7 @@ class DeviceModel:
         If a tie is possible, this contains the tie breaker node. Otherwise, it is empty.
         """
         can_split_evenly = len(self.nodeids) % 2 == 0
-        if self.kind is DeviceKind.LMS or (self.kind is DeviceKind.FFSPLIT and can_split_evenly):
+        if self.kind is DeviceKind.LMS or (self.is_qnetd and can_split_evenly):
             return (self._tie_breaker_node(self.nodeids),)
         return ()
 
@@ -105,7 +143,14 @@ class DeviceModel:
         The search has a separate event for a failure of qnetd. The other kinds of device don't need that
         event, because they may stop voting at any time anyway.
         """
-        return self.kind in (DeviceKind.FFSPLIT, DeviceKind.LMS)
+        return self.kind in _QNETD_KINDS
+
+    def crash_hazard(self, survivors: Collection[int]) -> str:
+        """Explain why `survivors` can't rely on the vote after a silent crash, or return "" if they can."""
+        if self.timing is None:
+            return ""
+        tie_breaker = self._tie_breaker_node(self.nodeids)
+        return self.timing.crash_hazard(tie_breaker_survives=tie_breaker in survivors)
 
     def choices(
         self, groups: Groups, works: bool, voted_for: frozenset[int], old_groups: Groups = ()
@@ -118,7 +163,7 @@ class DeviceModel:
             voted_for: The nodes that had the vote before the change.
             old_groups: The partitions before the change; empty if the device has just recovered.
         """
-        if self.kind is DeviceKind.LMS:
+        if self.kind in (DeviceKind.LMS, DeviceKind.TWO_NODE_LMS):
             yield from self._lms(groups, works, voted_for, old_groups)
         elif self.kind is DeviceKind.FFSPLIT and works:
             yield from self._ffsplit(groups, voted_for, old_groups)
@@ -135,11 +180,17 @@ class DeviceModel:
     def premature_choices(
         self, groups: Groups, voted_for: frozenset[int], old_groups: Groups
     ) -> Iterator[frozenset[int]]:
-        """Yield the extra choices of a working lms device that decides before all nodes have reported.
+        """Yield the extra choices of a working qnetd that decides before all nodes have reported.
 
-        Before qnetd decides about a partition, it only waits for the previous ring mates of its members. The
+        Before lms decides about a partition, it only waits for the previous ring mates of its members. The
         other nodes may still appear in their old rings, so a partition that is forming can look too small.
+
+        2nodelms waits for no other node. If a newcomer reports a merge first, it is refused, because the node
+        with the vote still appears in a different ring.
         """
+        is_merge = [len(group) for group in groups] == [2] and groups != old_groups
+        if self.kind is DeviceKind.TWO_NODE_LMS and is_merge and voted_for:
+            yield voted_for
         if self.kind is not DeviceKind.LMS or set(chain(*groups)) != set(chain(*old_groups)):
             return
         (usual,) = self._lms(groups, True, voted_for, old_groups)
@@ -202,10 +253,11 @@ class DeviceModel:
             yield retained | changed_nodes
             return
         if not old_groups:
-            # The device has no clients yet, so the first partition to connect gets the vote. It loses the
-            # vote again if it reports its quorum after a better partition has connected and been refused.
+            # The device has no clients yet, so the first partition to connect gets the vote. With lms, it
+            # loses the vote again if it reports its quorum after a better partition has been refused.
             yield from map(frozenset, groups)
-            yield frozenset()
+            if self.kind is DeviceKind.LMS:
+                yield frozenset()
             return
 
         granted = self._lms_winners(groups) & changed_nodes

@@ -8,6 +8,7 @@ only has to run once per partition.
 from __future__ import annotations
 
 from collections.abc import Collection
+from itertools import chain
 from typing import NamedTuple
 
 from ..cluster import ClusterConfig, Disk, effective_rules
@@ -80,8 +81,17 @@ class HealthyCluster:
         return [tuple(members) for members in classes.values()]
 
     def split(self, groups: Groups, *, device_works: bool = True) -> Outcome:
-        """Return the outcome of splitting the cluster into `groups`. Unlisted nodes count as failed."""
+        """Return the outcome of splitting the cluster into `groups`. Unlisted nodes crash silently."""
         return self._outcome(groups, device_works=device_works, cold_start=False)
+
+    def why_vote_is_lost(self, crashed: Collection[int]) -> str:
+        """Explain why a crash is fatal although the device's vote would be enough, or return ""."""
+        survivors = tuple(nodeid for nodeid in self.nodeids if nodeid not in crashed)
+        if self.device is None or not survivors:
+            return ""
+        if not self._state_after_split(survivors, device_vote=True).quorate:
+            return ""
+        return self.device.crash_hazard(survivors)
 
     def can_cold_start(self, nodeids: tuple[int, ...]) -> bool:
         """Return whether `nodeids` can become quorate after a power outage if all other nodes stay down."""
@@ -142,7 +152,12 @@ class HealthyCluster:
         if self.device is not None and self.device.is_qnetd:
             if cold_start:
                 return list(self.device.choices(groups, device_works, frozenset(), ()))
-            return list(self.device.choices(groups, device_works, frozenset(self.nodeids), (self.nodeids,)))
+            everyone = frozenset(self.nodeids)
+            choices = list(self.device.choices(groups, device_works, everyone, (self.nodeids,)))
+            survivors = frozenset(chain.from_iterable(groups))
+            if survivors != everyone and self.device.crash_hazard(survivors):
+                choices.append(frozenset())
+            return choices
         if self._device_votes and device_works:
             return [frozenset(), *map(frozenset, groups)]
         return [frozenset()]

@@ -96,9 +96,8 @@ def _rule_out_split_brain(cluster: HealthyCluster, total: int) -> str | None:
 
 
 def _rule_out_stuck(cluster: HealthyCluster) -> str | None:
-    # corosync-qnetd always casts its vote when all nodes are connected. We can't assume that of other
-    # devices.
-    device_vote = cluster.device is not None and cluster.device.is_qnetd
+    # ffsplit and lms always vote when all nodes are connected. We can't assume that of other devices.
+    device_vote = cluster.device is not None and cluster.device.kind in (DeviceKind.FFSPLIT, DeviceKind.LMS)
     if cluster.state_after_start(cluster.nodeids, device_vote=device_vote).quorate:
         return "the full cluster always has enough votes"
     return None

@@ -25,15 +25,7 @@ def device_kind(config: ClusterConfig) -> DeviceKind | None:
         return None
     if startup_error(config):
         return DeviceKind.NONE
-    if uses_2nodelms(config):
-        # 2nodelms votes for at most one partition, so the `exclusive` model covers it.
-        return DeviceKind.EXCLUSIVE
     return DeviceKind(net.get("algorithm", "ffsplit"))
-
-
-def uses_2nodelms(config: ClusterConfig) -> bool:
-    """Return whether the configuration selects qnetd's 2nodelms algorithm."""
-    return _net_settings(config).get("algorithm") == "2nodelms"
 
 
 def startup_error(config: ClusterConfig) -> str | None:

@@ -11,7 +11,7 @@ import click
 
 from ...check import Bounds, DeviceKind, Property, Report, Stopped, check
 from ...check.availability import Estimate
-from ...check.qdevice_keys import device_kind, startup_error, unchecked_device_settings, uses_2nodelms
+from ...check.qdevice_keys import device_kind, startup_error, unchecked_device_settings
 from ...check.qnetd_timeouts import timeout_warning
 from ...check.remedies import with_remedies
 from ...check.report import (
@@ -50,11 +50,6 @@ class Result:
         warnings = list(conf.warnings)
         if error := startup_error(conf.cluster):
             warnings.append(f"corosync-qdevice would fail to start: {error}")
-        elif uses_2nodelms(conf.cluster) and self.report.device is device_kind(conf.cluster):
-            warnings.append(
-                "with 2nodelms, the survivor can stay without quorum if the tie-breaker node crashes. "
-                "These results ignore that; prefer ffsplit"
-            )
         if warning := timeout_warning(conf.cluster, self.report.device):
             warnings.append(
                 f"{warning}. While all nodes are up, reload, and then restart corosync-qdevice on each node"

@@ -1,0 +1,84 @@
+"""How long corosync-qnetd takes to react to a silent crash, and what that means for the survivors. No I/O.
+
+A crash is silent if the node doesn't close its connection to qnetd, as after a power failure. qnetd counts
+that node as alive until its heartbeats are overdue. ffsplit and lms don't vote for the new membership before
+then. 2nodelms doesn't wait, and never revises its decision.
+
+The quorum model has no notion of time, so `check` and the margin both compare the delays here. We assume the
+worst case: the node crashes just after a heartbeat, and the ring is idle.
+
+Sources: qdevice-net-instance.c, qnet-config.h, qnetd-client-algo-timer.c and qnetd-algo-2nodelms.c in
+corosync-qdevice 3.0.3.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+_HEARTBEAT_SHARE: Final = 0.8
+"""corosync-qdevice's heartbeat interval, as a fraction of `quorum.device.timeout`."""
+
+_MIN_HEARTBEAT: Final = 1000
+_MAX_HEARTBEAT: Final = 120_000
+
+_HEARTBEATS_UNTIL_DROP: Final = 1.5
+"""qnetd's default `dpd_interval_coefficient`."""
+
+_HEARTBEATS_UNTIL_VOTE: Final = {
+    "ffsplit": _HEARTBEATS_UNTIL_DROP,
+    "lms": _HEARTBEATS_UNTIL_DROP + 0.25,  # lms only retries a decision four times per interval.
+}
+
+
+@dataclass(frozen=True)
+class QnetdTiming:
+    """The settings that determine the outcome of a silent crash. All times are in milliseconds.
+
+    Attributes:
+        algorithm: `quorum.device.net.algorithm`.
+        timeout: `quorum.device.timeout`.
+        sync_timeout: `quorum.device.sync_timeout`.
+        membership_delay: The time from a crash until the survivors form a new ring: `token` + `consensus`.
+        hold: `totem.hold`. On an idle ring, the token timeout can have been running for this long at the
+            crash.
+        wait_for_all: Whether that option is enabled.
+    """
+
+    algorithm: str
+    timeout: int
+    sync_timeout: int
+    membership_delay: int
+    hold: int
+    wait_for_all: bool
+
+    @property
+    def vote_delay(self) -> int:
+        """The maximum time from a crash until qnetd votes, or 0 if the algorithm doesn't wait."""
+        return self._heartbeats(_HEARTBEATS_UNTIL_VOTE.get(self.algorithm, 0))
+
+    @property
+    def spare_time(self) -> int:
+        """How much longer than `vote_delay` corosync waits for the vote. Negative if the vote can be late."""
+        return self._earliest_ring + self.sync_timeout - self.vote_delay
+
+    def crash_hazard(self, *, tie_breaker_survives: bool) -> str:
+        """Explain why survivors that need the vote can stay without quorum, or return "" if they can't.
+
+        An interruption that ends by itself doesn't count.
+        """
+        if self.algorithm == "2nodelms":
+            is_still_connected = self._heartbeats(_HEARTBEATS_UNTIL_DROP) > self._earliest_ring
+            if is_still_connected and not tie_breaker_survives:
+                return "2nodelms can mistake a crash for a split, and then only votes for the tie breaker"
+        elif self.wait_for_all and self.spare_time < 0:
+            return "corosync-qnetd can vote after sync_timeout, and wait_for_all then requires all nodes"
+        return ""
+
+    @property
+    def _earliest_ring(self) -> int:
+        return self.membership_delay - self.hold
+
+    def _heartbeats(self, count: float) -> int:
+        interval = min(max(self.timeout * _HEARTBEAT_SHARE, _MIN_HEARTBEAT), _MAX_HEARTBEAT)
+        return round(count * interval)
