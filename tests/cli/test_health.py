@@ -11,10 +11,11 @@ import pytest
 import trio
 from click.testing import CliRunner
 
+from harness.cluster import three_nodes
 from harness.config import Config, Device, Node
 from harness.cref import CS_OK, CVotequorum
 from harness.waiting import DEADLINE, eventually
-from tests.conftest import StartDaemon
+from tests.conftest import StartCluster, StartDaemon
 from votequorum_ipc.cli.app import app
 from votequorum_ipc.cli.health import FIGURES, HealthState, judged
 from votequorum_ipc.cli.health.ranges import allows
@@ -320,3 +321,23 @@ def test_metric_names_and_default_thresholds_are_valid() -> None:
         assert re.fullmatch(r"[a-z_]+", name)
         if text:
             allows(text, 0)
+
+
+@pytest.mark.slow
+def test_member_without_provider_is_named(start_cluster: StartCluster) -> None:
+    """At first, node 1 remembers node 3 as dead. After a restart, it has never heard of node 3."""
+    cluster = start_cluster(Config(nodes=three_nodes()))
+    cluster[3].config = replace(cluster[3].config, provider=None)
+
+    def is_complete() -> bool:
+        ring = cluster[1].logged_ring()
+        return ring is not None and ring[1] == 3 and ring[0] != old_ring
+
+    for nodeid in (3, 1):
+        old_ring, _ = eventually(cluster[1].logged_ring)
+        cluster[nodeid].stop()
+        cluster[nodeid].start()
+        eventually(is_complete, otherwise=cluster.describe)
+        result = votequorum_ipc(cluster[1], "health", "--timeout", str(DEADLINE))
+        assert "margin is unknown: votequorum counts no votes from node3" in result.stdout
+        assert result.returncode == HealthState.UNKNOWN

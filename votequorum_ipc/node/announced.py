@@ -44,15 +44,16 @@ from ..types import (
     VotesChanged,
     parse_tie_breaker,
 )
-from .margin import MARGIN_KEYS, margin
+from .margin import margin, takes_part
 from .nodelist import Nodelist
+from .qnetd_vote import QNETD_KEYS
 
 _PROVIDER: Final = "quorum.provider"
 _TIE_BREAKER: Final = "runtime.votequorum.atb_type"
 _TIE_BREAKER_NODE: Final = "quorum.auto_tie_breaker_node"
 _RELOADED: Final = "config.totemconfig_reload_in_progress"
 """This key is created by the first reload of corosync.conf."""
-STATUS_KEYS: Final = (_PROVIDER, _TIE_BREAKER, _TIE_BREAKER_NODE, _RELOADED, *MARGIN_KEYS)
+STATUS_KEYS: Final = (_PROVIDER, _TIE_BREAKER, _TIE_BREAKER_NODE, _RELOADED, *QNETD_KEYS)
 """The cmap keys that we need to build a status, in addition to the node list."""
 
 _RING_STEP: Final = 4
@@ -264,7 +265,7 @@ class Announced:
 
     def _margin(self, own: NodeInfo | None, infos: Sequence[NodeInfo | None]) -> Margin | None:
         """Return the partition's margin, or None if we don't have enough information to compute it."""
-        known = {info.node_id: info for info in infos if info is not None}
+        known = {info.node_id: info for info in infos if takes_part(info)}
         if own is None or own.node_id not in known or len(known) < len(infos):
             return None
         if InfoFlags.AUTO_TIE_BREAKER not in own.flags:

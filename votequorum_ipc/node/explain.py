@@ -12,7 +12,7 @@ from typing import Final
 from ..errors import CsError, InvalidParam, NotSupported
 from ..types import CONFIGURED_FLAGS as CONFIGURED_FLAGS  # formerly defined here
 from ..types import FEATURES, ClusterStatus, ConfiguredNode, InfoFlags, Link, NodeInfo, QuorumType, QuorumView
-from .margin import is_corosync_qdevice
+from .margin import is_corosync_qdevice, takes_part
 
 # Unregistering on one node is not enough. corosync keeps the name while any member has a registration, even
 # under another name (see message_handler_req_exec_votequorum_qdevice_reg).
@@ -197,6 +197,17 @@ def unread(errors: Mapping[str, CsError]) -> list[str]:
         if is_failure(errors.get(source)):
             messages.append(f"cannot read {contents}: {errors[source]}")
     return messages
+
+
+def members_without_provider(status: ClusterStatus) -> str:
+    """Name the members that don't take part in votequorum, or return "" if there are none."""
+    unknown = [member.node_id for member in status.members if not takes_part(member.info)]
+    if status.info is None or not unknown:
+        return ""
+    return (
+        f"votequorum counts no votes from {names_label(unknown, status.names)}; "
+        "check that corosync was started with a quorum provider there"
+    )
 
 
 # --- Flags in corosync-quorumtool's notation ---

@@ -8,8 +8,9 @@ disappears once all of those members have failed, so we try that case as well.
 Failures are assumed to be simultaneous, and a device is assumed to keep voting for the same members. With
 last_man_standing, the partition can survive further failures once last_man_standing_window has elapsed.
 
-We only know how corosync-qdevice behaves: it votes for every member that is connected to qnetd, and keeps
-doing so if other members fail. For any other device, we also count the failures that need no vote from it.
+We only know how corosync-qdevice behaves: it votes for every member that is connected to qnetd, and
+`qnetd_vote` predicts whether it keeps doing so if other members fail. For any other device, we also count the
+failures that need no vote from it.
 
 We duplicate the rules from `cluster.votes`, so that programs that only watch quorum don't have to import the
 cluster model. Tests check that the two agree. Source: `are_we_quorate` in exec/votequorum.c of corosync
@@ -19,23 +20,28 @@ cluster model. Tests check that the two agree. Source: `are_we_quorate` in exec/
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from typing import TypeGuard
 
-from ..types import InfoFlags, Margin, NodeInfo, TieBreaker, Value
+from ..types import InfoFlags, Margin, NodeInfo, NodeState, TieBreaker, Value
+from .qnetd_vote import QnetdVote
 
 _MASTER = InfoFlags.QDEVICE_MASTER_WINS | InfoFlags.QDEVICE_CAST_VOTE
 
 _COROSYNC_QDEVICE = "Qdevice"
 """The name that corosync-qdevice registers. Other devices must not use it. The alert rules match it too."""
 
-_ALGORITHM = "quorum.device.net.algorithm"
-_WAIT_FOR_ALL = "quorum.wait_for_all"
-MARGIN_KEYS = (_ALGORITHM, _WAIT_FOR_ALL)
-"""The cmap keys that `margin` reads."""
-
 
 def is_corosync_qdevice(info: NodeInfo) -> bool:
     """Return whether the cluster's quorum device is corosync-qdevice."""
     return info.qdevice_name == _COROSYNC_QDEVICE
+
+
+def takes_part(info: NodeInfo | None) -> TypeGuard[NodeInfo]:
+    """Return whether votequorum counts the votes of a member, given its `getinfo` result.
+
+    A member without a quorum provider is unknown to votequorum, or stays dead if it had a provider before.
+    """
+    return info is not None and info.node_state is not NodeState.DEAD
 
 
 def margin(
@@ -52,11 +58,14 @@ def margin(
         local: The local node's id.
         tie_breaker: The tie-breaker mode, or node ids in order of preference. Ignored unless the
             AUTO_TIE_BREAKER flag is set.
-        keys: The cmap values for `MARGIN_KEYS`.
+        keys: The cmap values that `QnetdVote` needs.
     """
     if not infos[local].quorate:
         return Margin(False)
-    partition = _Partition(infos, infos[local], tie_breaker)
+    qnetd = None
+    if is_corosync_qdevice(infos[local]):
+        qnetd = QnetdVote(keys or {})
+    partition = _Partition(infos, infos[local], tie_breaker, qnetd)
     fatal = partition.smallest_fatal_set()
     return Margin(
         quorate=True,
@@ -66,14 +75,15 @@ def margin(
         device=partition.survives_without_device(),
         strict=partition.every_set_is_fatal(len(fatal)),
         standby=partition.standby,
-        unconditional=None if _is_vote_assured(infos, keys or {}) else partition.failures_without_device(),
+        unconditional=None if _is_vote_assured(infos, qnetd) else partition.failures_without_device(),
+        _cause=partition.why_vote_is_lost(fatal),
     )
 
 
-def _is_vote_assured(infos: Mapping[int, NodeInfo], keys: Mapping[str, Value]) -> bool:
+def _is_vote_assured(infos: Mapping[int, NodeInfo], qnetd: QnetdVote | None) -> bool:
     """Return whether the device's votes show that every member is connected to qnetd."""
-    if keys.get(_ALGORITHM) == "lms" and keys.get(_WAIT_FOR_ALL):
-        return False  # A disconnected device then keeps its vote until the membership changes.
+    if qnetd is None or qnetd.outlasts_connection:
+        return False
     return all(
         is_corosync_qdevice(info) and InfoFlags.QDEVICE_CAST_VOTE in info.flags for info in infos.values()
     )
@@ -83,8 +93,13 @@ class _Partition:
     """A quorate partition. Predicts whether it would stay quorate if some of its nodes failed."""
 
     def __init__(
-        self, infos: Mapping[int, NodeInfo], local: NodeInfo, tie_breaker: TieBreaker | tuple[int, ...]
+        self,
+        infos: Mapping[int, NodeInfo],
+        local: NodeInfo,
+        tie_breaker: TieBreaker | tuple[int, ...],
+        qnetd: QnetdVote | None,
     ) -> None:
+        self._qnetd = qnetd
         self._votes = {nodeid: info.node_votes for nodeid, info in infos.items()}
         self._total = sum(self._votes.values())
         self._local = local
@@ -101,11 +116,15 @@ class _Partition:
         self._worst_first = sorted(
             infos, key=lambda nodeid: (-self._votes[nodeid], nodeid != self._breaker, -nodeid)
         )
+        self._vote_holders = [self._masters, self._voted_for]
+        """The device's vote, or its master-wins vote, is lost once all nodes in one of these sets fail."""
+        if qnetd is not None and qnetd.favorite is not None and qnetd.favorite in infos:
+            self._vote_holders.append(frozenset([qnetd.favorite]))
 
     def smallest_fatal_set(self) -> list[int]:
         """Find the fewest nodes that must fail for the partition to lose quorum, and return their ids."""
         failure_orders = {}
-        for first in (frozenset[int](), self._masters, self._voted_for):
+        for first in (frozenset[int](), *self._vote_holders):
             rest = [nodeid for nodeid in self._worst_first if nodeid not in first]
             failure_orders[first] = [*first, *rest]
         for size in range(1, len(self._votes) + 1):
@@ -125,7 +144,7 @@ class _Partition:
         # device's vote can matter more, so we also try sparing one of the nodes that the device votes for.
         fewest_votes_first = sorted(self._votes, key=self._votes.__getitem__)
         spare_candidates: list[int | None] = [None]
-        for group in (self._voted_for, self._masters):
+        for group in self._vote_holders:
             if group:
                 spare_candidates.append(max(group, key=self._votes.__getitem__))
         for spared in spare_candidates:
@@ -136,6 +155,23 @@ class _Partition:
 
     def survives(self, lost: Collection[int]) -> bool:
         """Return whether at least one member stays quorate if these nodes fail simultaneously."""
+        if self._refusal(lost):
+            return self._has_quorum(lost, device_votes=False)
+        return self._survives_with_current_votes(lost)
+
+    def why_vote_is_lost(self, fatal: Collection[int]) -> str:
+        """Explain why a set of failures is fatal although the votes would be enough, or return ""."""
+        if self._survives_with_current_votes(fatal):
+            return self._refusal(fatal)
+        return ""
+
+    def _refusal(self, lost: Collection[int]) -> str:
+        survivors = self._votes.keys() - set(lost)
+        if self._qnetd is None or not survivors:
+            return ""
+        return self._qnetd.refusal(survivors)
+
+    def _survives_with_current_votes(self, lost: Collection[int]) -> bool:
         if len(lost) == len(self._votes):
             return False
         if self._masters.difference(lost):

@@ -132,6 +132,8 @@ class Margin:
     strict: bool = False
     standby: bool = False
     unconditional: int | None = field(default=None, compare=False)
+    # Why `fatal` would end quorum although the remaining votes seem to be enough.
+    _cause: str = field(default="", repr=False, compare=False, kw_only=True)
 
     def __str__(self) -> str:
         return self.text({})
@@ -141,6 +143,8 @@ class Margin:
         if not self.quorate:
             return "not quorate"
         text = self._describe_node_failures(names)
+        if self._cause:
+            text += f" ({self._cause})"
         if self.standby:
             text += ", unless the quorum device switches its vote to the remaining nodes"
         if self.device is not None:

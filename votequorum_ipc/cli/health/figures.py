@@ -6,7 +6,14 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Final, NamedTuple
 
 from ..._util.printing import pluralize
-from ...node.explain import configuration_warnings, connectivity_remarks, is_failure, missing_label, name_of
+from ...node.explain import (
+    configuration_warnings,
+    connectivity_remarks,
+    is_failure,
+    members_without_provider,
+    missing_label,
+    name_of,
+)
 from ...node.links import slowest
 from ...node.overview import Overview
 from ...types import ClusterStatus, InfoFlags
@@ -36,6 +43,8 @@ class Figure(NamedTuple):
     """The value, or None if it is unknown."""
     problem: str
     """The message to show if the value is out of range."""
+    why_unknown: str = ""
+    """Why the value is None, if no failed read explains it."""
 
 
 def figures_of(overview: Overview, status: ClusterStatus, off: Collection[str] = ()) -> Iterator[Figure]:
@@ -93,7 +102,7 @@ def _margin(status: ClusterStatus, list_was_read: bool) -> Iterator[Figure]:
         return
     if margin is None:
         if is_multi_node:
-            yield Figure("margin", None, "")
+            yield Figure("margin", None, "", why_unknown=members_without_provider(status))
         return
     if margin.standby:
         return  # The margin would be misleading, because the device may move its vote to another node.

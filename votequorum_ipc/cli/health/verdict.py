@@ -117,7 +117,9 @@ def judged(
         values[figure.name] = figure.value
         state = _figure_state(figure.value, warning.get(figure.name, ""), critical.get(figure.name, ""))
         worst = max(worst, state, key=_BY_SEVERITY.index)
-        if state is HealthState.UNKNOWN:
+        if state is HealthState.UNKNOWN and figure.why_unknown:
+            sentences.append(f"{figure.name} is unknown: {figure.why_unknown}")
+        elif state is HealthState.UNKNOWN:
             sentences.append(f"{figure.name} is unknown")
         elif state is not HealthState.OK and (status.quorate or not _is_covered(figure, status)):
             sentences.append(figure.problem or f"{figure.name} is {figure.value}")
