@@ -510,7 +510,8 @@ async def test_plain_takeover_blames_no_membership_change(virtual_time) -> None:
     ("model", "algorithm", "fenced", "warnings"),
     [
         ("net", "lms", False, 1),
-        ("net", "2nodelms", False, 0),
+        ("net", "2nodelms", False, 1),
+        ("net", "2nodelms", True, 0),
         ("net", "lms", True, 0),
         ("net", "ffsplit", False, 0),
         ("custom", "lms", False, 0),
@@ -529,7 +530,7 @@ async def test_lms_warns_once_and_runs(virtual_time, caplog, model, algorithm, f
         await _until_reason(permit, "this node holds the lock")
     assert len(caplog.messages) == warnings
     for message in caplog.messages:
-        assert "with lms," in message
+        assert f"with {algorithm}," in message
         assert "ffsplit" in message
         assert "use fenced=True" in message
         # After only a reload, the warning is gone, but corosync-qdevice still uses lms.

@@ -59,8 +59,8 @@ async def run_while_quorate(
     corosync restarts, `work` keeps running, but for no longer than a failover normally takes.
 
     The "votequorum_ipc.running" logger reports when and why `work` starts, stops or has to wait. The messages
-    about waiting and stopping are warnings. A lock also logs a warning if corosync-qnetd uses `lms`, with
-    which two nodes can hold the lock.
+    about waiting and stopping are warnings. A lock also logs a warning if corosync-qnetd uses `lms` or
+    `2nodelms`, with which two nodes can hold the lock.
 
     Unless `watchdog` is false, there are two cases in which this process prints a traceback to stderr and is
     then killed with SIGKILL:

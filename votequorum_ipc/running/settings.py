@@ -64,14 +64,16 @@ def is_majority(members: Collection[int], nodelist: Mapping[str, Value], device_
 
 
 def device_warning(keys: Mapping[str, Value]) -> str:
-    """Return a warning if corosync-qnetd can vote for two partitions, otherwise an empty string.
+    """Return a warning if corosync-qdevice can vote for two partitions, otherwise an empty string.
 
-    This isn't an `unsafe_reason`, because people choose lms so that their service runs on the last node.
+    This isn't an `unsafe_reason`, because people choose these algorithms so that their service runs on the
+    last node.
     """
-    if keys.get(MODEL) != "net" or keys.get(_ALGORITHM) != "lms":
+    algorithm = keys.get(_ALGORITHM)
+    if keys.get(MODEL) != "net" or algorithm not in ("lms", "2nodelms"):
         return ""
     return (
-        "with lms, corosync-qnetd can vote for two partitions, and two nodes then hold the lock; "
+        f"with {algorithm!s}, the quorum device can vote for two partitions, which then both hold the lock; "
         "stop corosync-qdevice on all nodes while all are up, set 'algorithm: ffsplit' and 'votes: 1' in "
         "corosync.conf, reload it, and start corosync-qdevice again"
     )
