@@ -142,6 +142,14 @@ def test_multiple_files_are_compared(tmp_path: Path) -> None:
     assert result.exit_code == 2
 
 
+def test_comparison_shows_warnings(tmp_path: Path) -> None:
+    no_host = conf(2, "device {", "model: net", "votes: 1", "net {", "algorithm: ffsplit", "}", "}")
+    files = [write(tmp_path, conf(3), "a.conf"), write(tmp_path, no_host, "b.conf")]
+    output = run("--no-remedies", *files).stdout
+    assert re.search(r"Warnings for \S*b.conf\s+corosync-qdevice would fail to start", output)
+    assert output.count("Warnings for") == 1
+
+
 def test_custom_property_is_checked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "mine_to_check.py").write_text(
         "def alone(situation):\n    '''A node works alone.'''\n"

@@ -46,7 +46,7 @@ def print_results(results: Sequence[Result], accepted: Collection[str], *, as_js
     if len(results) == 1:
         parts = list(_full_report(results[0], accepted))
     else:
-        parts = [_comparison_table(results)]
+        parts = list(_comparison(results))
     click.echo(rendered([*parts, *estimate_lines(results)]))
 
 
@@ -65,15 +65,14 @@ def estimate_lines(results: Sequence[Result]) -> Iterator[str]:
 
 def _full_report(result: Result, accepted: Collection[str]) -> Iterator[_Renderable]:
     report = result.report
-    rule_warnings = [rule for rule in report.in_words if rule.startswith(WARNING_PREFIX)]
-    rules = [rule for rule in report.in_words if rule not in rule_warnings]
+    rules = [rule for rule in report.in_words if not rule.startswith(WARNING_PREFIX)]
 
     style = _SUMMARY_STYLES[report.exit_code]
     if report.exit_code == EXIT_OK and has_interruption(report):
         style = _INTERRUPTION_STYLE
     yield Text(report.summary, style)
     yield ""
-    yield from _section("Warnings", [*rule_warnings, *result.warnings, *report.ignored])
+    yield from _section("Warnings", _warnings(result))
     yield from _failure_table(report)
     for verdict in sorted(report.verdicts, key=lambda verdict: not is_problem(verdict)):
         yield from _verdict(verdict, accepted)
@@ -84,6 +83,18 @@ def _full_report(result: Result, accepted: Collection[str]) -> Iterator[_Rendera
         yield from _section(heading, lines)
     if report.effort.stopped is Stopped.TIME:
         yield "The check ran out of time. To give it more, pass --seconds."
+
+
+def _warnings(result: Result) -> list[str]:
+    report = result.report
+    rule_warnings = [rule for rule in report.in_words if rule.startswith(WARNING_PREFIX)]
+    return [*rule_warnings, *result.warnings, *report.ignored]
+
+
+def _comparison(results: Sequence[Result]) -> Iterator[_Renderable]:
+    for result in results:
+        yield from _section(f"Warnings for {printable(result.source.name)}", _warnings(result))
+    yield _comparison_table(results)
 
 
 def _comparison_table(results: Sequence[Result]) -> Table:
