@@ -151,8 +151,6 @@ def test_changed_expected_votes_are_reported() -> None:
         changed = run_cli("setexpected", "5", "--address", address)
         result = run_cli("check", "--running", "--no-remedies", "--address", address)
     assert changed.returncode == 0, changed.stderr
-    assert "an operator" not in before.stdout
-    assert (
-        "an operator changed the expected votes to 5; the check uses the configured value (3)"
-        in result.stdout
-    )
+    assert "expected votes are currently" not in before.stdout
+    assert "the expected votes are currently 5; the check uses the configured value (3)" in result.stdout
+    assert "check --together" in result.stdout

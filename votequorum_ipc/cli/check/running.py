@@ -119,19 +119,20 @@ def runtime_changes(config: ClusterConfig, status: ClusterStatus) -> Iterator[st
     if status.info is None:
         return
 
-    # votequorum adjusts the expected votes by itself, but it keeps them between `minimum` and `maximum`. If
-    # the current value is outside that range, an operator must have changed it.
+    # votequorum routinely adjusts the expected votes between `minimum` and `maximum`.
     rules = effective_rules(config)
     minimum = rules.initial_expected_votes(0)
     configured_total = sum(configured_votes.values()) + (rules.device_votes or 0)
-    maximum = max(minimum, configured_total, status.info.total_votes)
+    configured = max(minimum, configured_total)
+    maximum = max(configured, status.info.total_votes)
     if rules.config.last_man_standing:
         minimum = 0
     expected = status.info.node_expected_votes
     if not minimum <= expected <= maximum:
         yield (
-            f"an operator changed the expected votes to {expected}; "
-            f"the check uses the configured value ({maximum})"
+            f"the expected votes are currently {expected}; the check uses the configured value "
+            f"({configured}). Possible causes include setexpected, allow_downscale, and a different "
+            "corosync.conf on another node; compare the nodes' files with 'check --together'"
         )
 
 
