@@ -177,8 +177,8 @@ EMPTY_PROC = ["sh", "-c", 'mount -t tmpfs none /proc && exec "$@"', "sh"]
 @pytest.mark.extended
 @pytest.mark.parametrize(
     ("options", "script"),
-    [([], DAEMON), (EMPTY_PROC, "(sleep 60 & echo $! > pid)")],
-    ids=["outer /proc", "no /proc"],
+    [([], DAEMON), (EMPTY_PROC, "(sleep 60 & echo $! > pid)"), (EMPTY_PROC, DAEMON)],
+    ids=["outer /proc", "no /proc", "no /proc, daemon"],
 )
 def test_command_can_be_cancelled_without_procfs(options, script, tmp_path):
     """/proc is either missing or belongs to an outer pid namespace."""

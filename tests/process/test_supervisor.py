@@ -1,10 +1,16 @@
-"""The channel between a program and the supervisor of its command."""
+"""The channel between a program and the supervisor of its command, and how the supervisor stops it."""
 
+import math
+import os
 import socket
 
 import pytest
+import trio
+import trio.testing
 
-from votequorum_ipc._process.supervisor import receive_message, send_message
+from harness.waiting import DEADLINE, eventually_async
+from votequorum_ipc._process.supervised import SupervisedProcess
+from votequorum_ipc._process.supervisor import Job, receive_message, send_message
 
 
 def test_result_is_readable_after_supervisor_exits():
@@ -17,3 +23,34 @@ def test_result_is_readable_after_supervisor_exits():
         assert receive_message(parent) == ["result", 127]
         with pytest.raises(EOFError):
             receive_message(parent)
+
+
+async def test_stop_waits_for_handover(mock_clock, tmp_path, monkeypatch):
+    """The command has stopped, but `on_parent_lost` is still running when `stop_within` is over."""
+    monkeypatch.setattr("votequorum_ipc._process.supervisor._PARENT_TIMEOUT", 0)
+    fifo = tmp_path / "fifo"
+    os.mkfifo(fifo)
+    job = Job(["sleep", "60"], os.environ, stop_within=10, on_parent_lost=fifo.read_bytes)
+    process = SupervisedProcess(job, deadline=0)
+
+    async def stop():
+        assert (await process.stop()).stop_error == ""
+
+    async with trio.open_nursery() as nursery:
+        with fifo.open("w"):
+            nursery.start_soon(stop)
+            await trio.testing.wait_all_tasks_blocked()
+            mock_clock.jump(11)
+            await trio.testing.wait_all_tasks_blocked()
+
+
+async def test_shutdown_step_gets_no_sigterm(tmp_path):
+    """A process that the command starts because of SIGTERM may finish, even as an orphan."""
+    step = "sh -c 'while kill -0 $0 2>/dev/null; do sleep 0.01; done; sleep 0.1; touch finished' $$"
+    script = (
+        f"cd {tmp_path}; stop() {{ setsid {step} & exit; }}; trap stop TERM; sleep 60 & touch ready; wait"
+    )
+    process = SupervisedProcess(Job(["sh", "-c", script], os.environ, DEADLINE), math.inf)
+    await eventually_async((tmp_path / "ready").exists)
+    await process.stop()
+    assert (tmp_path / "finished").exists()

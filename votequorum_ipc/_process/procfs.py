@@ -2,7 +2,7 @@
 
 /proc isn't always available: a chroot, for example, may not have it mounted. It can also belong to an outer
 pid namespace (e.g. after `unshare --pid --fork`), in which case it lists our processes under different pids.
-See proc(5) and pid_namespaces(7).
+If it is mounted with `hidepid`, it hides some of them. See proc(5) and pid_namespaces(7).
 """
 
 from __future__ import annotations
@@ -26,48 +26,77 @@ def has_own_proc() -> bool:
     return own_proc_pid() == os.getpid()
 
 
+def is_visible(pid: int) -> bool:
+    """Return whether /proc describes a process under this pid."""
+    return has_own_proc() and _parent_of(pid) is not None
+
+
 def own_descendants() -> list[int]:
-    """Return the pids of all descendants of this process, parents first.
+    """Return the pids of the descendants of this process that /proc reveals, parents first.
 
     If /proc isn't mounted, the list is empty.
     """
     proc_pid = own_proc_pid()
     if proc_pid is None:
         return []
-    proc_pids = descendants_of(proc_pid)
+    proc_pids = _descendants_of(proc_pid)
     if proc_pid == os.getpid():
         return proc_pids
 
     own_level = len(_pids_by_namespace(proc_pid)) - 1
     pids = []
     for descendant in proc_pids:
-        with contextlib.suppress(OSError, IndexError):  # The process has exited.
+        with contextlib.suppress(OSError, IndexError):  # The process has exited, or is hidden.
             pids.append(_pids_by_namespace(descendant)[own_level])
     return pids
 
 
-def descendants_of(ancestor: int) -> list[int]:
-    """Return all descendants of a process, parents first.
+def _descendants_of(ancestor: int) -> list[int]:
+    """Return the descendants of a process, parents first.
 
     This function takes and returns pids as they appear in /proc, which may belong to an outer pid namespace.
     """
-    children = collections.defaultdict(list)
+    visible_children = collections.defaultdict(list)
     for directory in Path("/proc").iterdir():
-        if not directory.name.isdecimal():
-            continue
-        try:
-            stat = (directory / "stat").read_bytes()
-        except OSError:  # The process has exited.
-            continue
-        # The command name is in parentheses and may contain any character.
-        fields = stat.rpartition(b")")[2].split()
-        parent = int(fields[1])
-        children[parent].append(int(directory.name))
+        if directory.name.isdecimal():
+            pid = int(directory.name)
+            visible_children[_parent_of(pid)].append(pid)
 
     found = [ancestor]
+    seen = {ancestor}
     for pid in found:
-        found.extend(children[pid])
+        for child in visible_children[pid] + _listed_children(pid):
+            if child not in seen:
+                seen.add(child)
+                found.append(child)
     return found[1:]
+
+
+def _parent_of(proc_pid: int) -> int | None:
+    """Return the parent of a process, or None if the process has exited or is hidden."""
+    try:
+        stat = Path(f"/proc/{proc_pid}/stat").read_bytes()
+    except OSError:
+        return None
+    # The command name is in parentheses and may contain any character.
+    fields = stat.rpartition(b")")[2].split()
+    return int(fields[1])
+
+
+def _listed_children(proc_pid: int) -> list[int]:
+    """Return the children that /proc lists for a visible process, which include the hidden ones.
+
+    This can't replace a scan. The list needs CONFIG_PROC_CHILDREN, and may omit a child while another exits.
+    """
+    try:
+        threads = list(Path(f"/proc/{proc_pid}/task").iterdir())
+    except OSError:
+        return []
+    children: list[int] = []
+    for thread in threads:
+        with contextlib.suppress(OSError):
+            children.extend(map(int, (thread / "children").read_bytes().split()))
+    return children
 
 
 def _pids_by_namespace(proc_pid: int) -> list[int]:

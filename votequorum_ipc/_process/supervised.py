@@ -14,7 +14,6 @@ from typing import Final
 from .._runtime.backend import current, move_on_after, shielded, sleep
 from .._runtime.backend_protocol import INFINITY
 from .._util.kernel import boottime
-from .procfs import descendants_of, has_own_proc
 from .supervisor import (
     Job,
     NextState,
@@ -57,6 +56,7 @@ class SupervisedProcess:
         self._job = job
         self._result: Result | None = None
         self._command_pid: int | None = None
+        self._has_stopped = False
         self._idle = False
         self._stop_deadline = math.inf
         _reap_lingering_supervisors()
@@ -89,6 +89,8 @@ class SupervisedProcess:
                     break
                 case ["started", pid]:
                     self._command_pid = pid
+                case ["stopped"]:
+                    self._has_stopped = True
                 case ["result", fields, state]:
                     self._handle_result(Result(*fields), NextState(state))
         return self._result
@@ -130,6 +132,7 @@ class SupervisedProcess:
         self._idle = False
         self._result = None
         self._command_pid = None
+        self._has_stopped = False
         self._stop_deadline = math.inf
         self._send("start", deadline, dict(variables))
         return True
@@ -160,7 +163,7 @@ class SupervisedProcess:
         with move_on_after(self._job.stop_within + _STOP_MARGIN):
             await self.wait()
             return
-        if has_own_proc() and not descendants_of(self._supervisor_pid):
+        if self.poll() is None and self._has_stopped:
             with move_on_after(_HANDOVER_TIMEOUT):
                 await self.wait()
 

@@ -14,6 +14,7 @@ Each message is a JSON array on a `SOCK_SEQPACKET` socket. The parent sends:
 The supervisor sends:
 
     ["started", PID]                The command is running. Only reusable supervisors send this.
+    ["stopped"]                     All processes have exited, but the result may take a while longer.
     ["result", FIELDS, STATE]       The `Result` of a run, and the `NextState` of the supervisor.
 """
 
@@ -271,6 +272,7 @@ class _Supervisor:
             job.log("is being stopped because the main votequorum-ipc process has died")
         stop_deadline = min(boottime(), self._deadline) + job.stop_within
         stop_error = stop_and_clean_up(self._tree, job, stop_deadline)
+        send_message(self._channel, "stopped")
         self._check_parent(process, exited)
         return Result(exited, self._tree.returncode(process), leftovers, stop_error=stop_error)
 

@@ -11,12 +11,13 @@ import os
 import select
 import signal
 import subprocess
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from .._util.kernel import become_subreaper, boottime, die_with_parent
+from .descendants import Descendant, is_child, search_for_child, signal_targets
 from .inherited import reset_signal_handlers, unblock_signals
-from .procfs import own_descendants, own_proc_pid
+from .procfs import own_descendants
 
 Process = subprocess.Popen[bytes]
 
@@ -38,15 +39,17 @@ class ProcessTree:
     """
 
     def __init__(self) -> None:
-        self._finds_all_descendants = own_proc_pid() is not None
+        self._is_subreaper = True
         try:
             become_subreaper()
         except OSError:
-            self._finds_all_descendants = False
+            self._is_subreaper = False
         self._wakeup_fd, write_fd = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
         signal.signal(signal.SIGCHLD, lambda *_: None)
         signal.set_wakeup_fd(write_fd, warn_on_full_buffer=False)
         self._running: dict[int, Process] = {}
+        self._search_start = os.getpid()
+        """Where to start searching for a child that /proc doesn't reveal."""
 
     def start(
         self,
@@ -98,6 +101,7 @@ class ProcessTree:
                 preexec_fn=preexec_fn,
             )
         self._running[process.pid] = process
+        self._search_start = process.pid
         return process
 
     def wait(self, deadline: float, *fds: int) -> None:
@@ -126,12 +130,20 @@ class ProcessTree:
             if process is not None:
                 process.returncode = os.waitstatus_to_exitcode(wait_status)
 
-    def descendants(self) -> list[int]:
-        """Return the pids of all descendants."""
+    def descendants(self) -> list[Descendant]:
+        """Return the descendants that we can find now, parents first. This may omit some hidden ones."""
         # Skip the scan of /proc if we can.
         if not self.has_children():
             return []
-        return own_descendants()
+        pids = dict.fromkeys([*self._running, *own_descendants()])
+        descendants = _inspect(pids)
+        if any(is_child(each.pid) for each in descendants):
+            return descendants
+        child = search_for_child(self._search_start)
+        if child is None:
+            return descendants
+        self._search_start = child
+        return _inspect([child])
 
     def returncode(self, process: Process) -> int | None:
         """Return the exit status of a command, -N if signal N killed it, or None if it is still running."""
@@ -141,63 +153,93 @@ class ProcessTree:
     def terminate_all(self, kill_deadline: float) -> None:
         """Send SIGTERM to all descendants now, and SIGKILL at `kill_deadline`. Wait until all have exited.
 
-        If /proc is missing or we are not a subreaper, we may miss some descendants. We can then only be sure
-        to find those that are still in a running command's process group.
+        If we are not a subreaper, we may miss some descendants. We can then only be sure to find those that
+        are still in a running command's process group.
         """
-        if not self._finds_all_descendants:
+        if not self._is_subreaper:
             for process in list(self._running.values()):
                 self.terminate_session(process.pid, kill_deadline)
                 while self.returncode(process) is None:
                     self.wait(math.inf)
             return
 
-        _request_exit(self.descendants())
+        self._request_exit_and_wait(kill_deadline)
         while self.has_children():
-            if boottime() < kill_deadline:
-                self.wait(kill_deadline)
-                continue
-            for pid in self.descendants():
-                send_signal(pid, signal.SIGKILL)
+            for target in signal_targets(self.descendants(), self._running):
+                send_signal(target, signal.SIGKILL)
             self.wait(boottime() + _RESCAN_INTERVAL)
+
+    def _request_exit_and_wait(self, deadline: float) -> None:
+        """Send SIGTERM to each descendant at most once. Wait until all have exited, or `deadline` passes."""
+        descendants = self.descendants()
+        _request_exit(signal_targets(descendants, self._running))
+        signaled = _pids_and_groups(descendants)
+        may_have_missed_some = any(each.is_hidden for each in descendants)
+
+        while self.has_children():
+            self.wait(deadline)
+            if boottime() >= deadline:
+                return
+            # The children of a hidden process may only turn up when we adopt them. Any other new process is
+            # part of the command's shutdown, which we must not interrupt.
+            descendants = self.descendants()
+            may_have_missed_some |= any(each.is_hidden for each in descendants)
+            if not may_have_missed_some:
+                continue
+            orphans = [
+                each
+                for each in descendants
+                if each.pid not in signaled and each.group not in signaled and is_child(each.pid)
+            ]
+            _request_exit(signal_targets(orphans, leaders=[each.pid for each in orphans]))
+            signaled |= _pids_and_groups(orphans)
 
     def terminate_session(self, session: int, kill_deadline: float) -> None:
         """Send SIGTERM to the members of a session now, and SIGKILL at `kill_deadline`."""
-        _request_exit(self._session_members(session))
+        _request_exit(-group for group in self._session_groups(session))
         if self.wait_for_empty_session(session, kill_deadline):
             return
-        for pid in self._session_members(session):
-            send_signal(pid, signal.SIGKILL)
-        # Only wait briefly. The session may never become empty, because a zombie stays in it until its parent
-        # reaps it.
-        self.wait_for_empty_session(session, boottime() + _RESCAN_INTERVAL)
+        # Killing a hidden process can reveal further groups.
+        killed: set[int] = set()
+        while groups := self._session_groups(session) - killed:
+            for group in groups:
+                send_signal(-group, signal.SIGKILL)
+            killed |= groups
+            # Only wait briefly. The session may never become empty, because a zombie stays in it until its
+            # parent reaps it.
+            self.wait_for_empty_session(session, boottime() + _RESCAN_INTERVAL)
 
     def wait_for_empty_session(self, session: int, deadline: float) -> bool:
         """Wait until all members of a session have exited or left it. Return False on timeout."""
-        while self._session_members(session):
+        while self._session_groups(session):
             if boottime() >= deadline:
                 return False
             self.wait(min(deadline, boottime() + _RESCAN_INTERVAL))
         return True
 
-    def _session_members(self, session: int) -> list[int]:
-        """Return the pids to pass to kill(2) in order to signal a whole session.
-
-        The leader's process group is represented by one negative pid. Processes in the session's other groups
-        are listed individually.
-        """
-        members = []
+    def _session_groups(self, session: int) -> set[int]:
+        """Return the process groups of a session."""
+        groups = set()
         # timeout(1) and shells with job control put their children into separate process groups.
-        for pid in self.descendants():
-            with contextlib.suppress(ProcessLookupError):
-                if os.getsid(pid) == session and os.getpgid(pid) != session:
-                    members.append(pid)
+        for each in self.descendants():
+            if each.session == session and each.group is not None:
+                groups.add(each.group)
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(session, 0)
-            members.append(-session)
-        return members
+            groups.add(session)
+        return groups
 
 
-def _request_exit(pids: list[int]) -> None:
+def _inspect(pids: Iterable[int]) -> list[Descendant]:
+    return [each for each in map(Descendant.of, pids) if each is not None]
+
+
+def _pids_and_groups(descendants: Sequence[Descendant]) -> set[int]:
+    pids = {each.pid for each in descendants}
+    return pids | {each.group for each in descendants if each.group is not None}
+
+
+def _request_exit(pids: Iterable[int]) -> None:
     for pid in pids:
         send_signal(pid, signal.SIGTERM)
         # A stopped process handles SIGTERM only after it is resumed.
