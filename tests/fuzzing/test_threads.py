@@ -16,7 +16,7 @@ import time
 import pytest
 import trio
 
-from votequorum_ipc import CsError, blocking, cluster_status, run_while_quorate
+from votequorum_ipc import CsError, Quorum, blocking, cluster_status, run_while_quorate
 from votequorum_ipc.fuzzing import check_application, threads, virtual_loop
 from votequorum_ipc.qdevice import Lease, run_qdevice
 from votequorum_ipc.strategies import Happening
@@ -506,3 +506,36 @@ def test_lease_directory_votes(tmp_path, monkeypatch):
     invariants = {"always": lambda state, cluster: None, "eventually": one_side_has_quorum}
     schedule = [Happening("advance", (3,)), Happening("partition", ((1,),))]
     check_application(vote, TWO_NODES, schedule, state_factory=set, settle_time=5, **invariants)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("timeout", [None, math.inf])
+def test_thread_waiting_for_decision_is_idle(timeout):
+    """The decision needs the device's vote, which needs the clock to advance."""
+
+    async def vote(view):
+        await trio.sleep(0.1)
+        return True
+
+    async def application(node, address, quorate):
+        read_status = functools.partial(blocking.cluster_status, address, timeout=timeout)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(functools.partial(run_qdevice, "arbiter", vote, address=address))
+            with contextlib.suppress(CsError):
+                async with Quorum.initialize(address=address) as quorum:
+                    await quorum.trackstart()
+                    async for _ in quorum.events():
+                        quorate[node] = (await trio.to_thread.run_sync(read_status)).quorate
+
+    def survivor_is_quorate(quorate, cluster):
+        assert quorate[1]
+
+    check_application(
+        application,
+        configuration(2, {"device": DeviceConfig()}),
+        [Happening("kill", (2,))],
+        state_factory=dict,
+        always=lambda *_: None,
+        eventually=survivor_is_quorate,
+        settle_time=10,
+    )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from unittest import mock
 
 import pytest
 import trio
@@ -71,3 +72,21 @@ async def test_decision_clears_report(autojump_clock: trio.testing.MockClock) ->
                 assert pending.timeout_error(1) is not None
                 cluster.reform(1)
             assert pending.timeout_error(1) is None
+
+
+async def test_untracked_query_does_not_poll(
+    autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with simulated_cluster(2, device=DeviceConfig()) as cluster, await cluster.connect(1) as device:
+        await device.qdevice_register("silent")
+        await device.qdevice_poll("silent", 1, (await cluster_status(cluster.address(1))).ring_id)
+        async with open_follower(cluster.address(1)) as follower, trio.open_nursery() as nursery:
+            cluster.kill(2)
+            nursery.start_soon(follower.read)
+            await trio.sleep(10)
+            poll = mock.Mock(wraps=follower.poll)
+            monkeypatch.setattr(follower, "poll", poll)
+            await trio.sleep(10)
+            assert nursery.child_tasks, "the decision must still be pending"
+            poll.assert_not_called()
+            nursery.cancel_scope.cancel()

@@ -5,6 +5,7 @@ Like a blocking client, the blocking watcher wraps an async one and runs its cor
 
 from __future__ import annotations
 
+import math
 import os
 import threading
 from collections.abc import Collection, Iterator
@@ -35,6 +36,8 @@ def cluster_status(
         Timeout: If the call takes longer than `timeout` seconds. If corosync reports that a quorum decision
             is pending, the message lists the possible causes.
     """
+    if timeout is None or timeout == math.inf:
+        return run_blocking(async_cluster_status(address, server_uids=server_uids))
     with track_pending() as pending:
         query = async_cluster_status(address, server_uids=server_uids)
         return run_blocking(query, timeout, None, partial(_no_status, pending))

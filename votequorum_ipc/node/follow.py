@@ -101,7 +101,8 @@ class Follower:
         services: The node's shared connections. We read statistics through them, and use the same address and
             `server_uids` for our own connections.
         record: Called with each change that happens after the first status was read.
-        pending: Where to record a pending quorum decision.
+        pending: Where to record a pending quorum decision, if the caller has a timeout to explain. `read`
+            then polls while it waits for the decision, to keep that record current.
     """
 
     def __init__(
@@ -119,6 +120,7 @@ class Follower:
         self.ring_check = RingCheck(services)
         self._record = record
         self._pending = pending or PendingDecision()
+        self._confirm_interval = math.inf if pending is None else CONFIRM_INTERVAL
         self._announced: Announced
         self._has_quorum_model_1 = False
         self._connections = contextlib.AsyncExitStack()
@@ -380,7 +382,7 @@ class Follower:
             if self.is_superseded:
                 continue
             if self._announced.undecided:
-                await self.wait(min(remaining, CONFIRM_INTERVAL))
+                await self.wait(min(remaining, self._confirm_interval))
                 continue
             # No notification announces the return of the token.
             retries += 1

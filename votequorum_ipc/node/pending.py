@@ -17,7 +17,7 @@ from ..types import ClusterStatus
 from .explain import why_undecided
 
 CONFIRM_INTERVAL: Final = 1.0
-"""How often a query that waits for a decision must confirm that corosync still responds, in seconds."""
+"""How often a tracked query that waits for a decision confirms that corosync still responds, in seconds."""
 
 _MAX_AGE: Final = 2 * CONFIRM_INTERVAL
 
@@ -50,7 +50,10 @@ _tracked: Final = contextvars.ContextVar[PendingDecision | None]("pending_decisi
 
 @contextlib.contextmanager
 def track_pending() -> Iterator[PendingDecision]:
-    """Collect the reports that one-shot queries, such as `cluster_status`, receive inside the block."""
+    """Collect the reports that one-shot queries, such as `cluster_status`, receive inside the block.
+
+    Only use this around a timeout. It makes the queries poll, so a thread that waits in one is never idle.
+    """
     pending = PendingDecision()
     token = _tracked.set(pending)
     try:
