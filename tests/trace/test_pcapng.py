@@ -66,6 +66,13 @@ def test_file_sections_are_parsed_independently(tmp_path):
     assert [seen.at for seen in read(written(tmp_path, data))] == [101.5, 5000.25]
 
 
+def test_timestamp_rounded_out_of_range(tmp_path):
+    """`--write` could not store it."""
+    nanoseconds = struct.pack("<HHB3x", 9, 1, 9)
+    with pytest.raises(MessageError, match="corrupt"):
+        list(read(written(tmp_path, section("<", USER0, 2**32 * 10**9 - 1, nanoseconds))))
+
+
 def test_network_only_capture_is_rejected(tmp_path):
     with pytest.raises(MessageError, match="the link type is 1, not USER0"):
         list(read(written(tmp_path, section("<", ETHERNET, 1))))

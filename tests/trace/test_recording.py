@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import contextlib
 import gzip
+import json
 import random
 import shutil
+import struct
 import subprocess
 import sys
 from datetime import UTC, datetime
@@ -18,8 +20,9 @@ from hypothesis import strategies as st
 from harness.skipping import skip_unavailable
 from votequorum_ipc._util.printing import utc_text
 from votequorum_ipc.errors import MessageError, NotSupported
+from votequorum_ipc.trace.capture_files import file_header, packet_record
 from votequorum_ipc.trace.messages import Client, Program, SeenCall, SeenEvent, Trouble
-from votequorum_ipc.trace.recording import Recorder, read
+from votequorum_ipc.trace.recording import PacketKind, Recorder, read
 from votequorum_ipc.wire import cpg, votequorum
 
 from .recordings import VERSION_1, summary
@@ -147,6 +150,37 @@ def test_invalid_file_is_rejected_with_reason(tmp_path, change, problem):
     path = recorded(tmp_path / "file", *(SeenEvent(n, Client(TOOL, "cpg"), b"event") for n in range(50)))
     path.write_bytes(change(path.read_bytes()))
     with pytest.raises(MessageError, match=f"^{path}: .*{problem}"):
+        [*read(path)]
+
+
+def with_packet(path, kind, payload, version=2):
+    """Write a file with one packet of process 17."""
+    packet = struct.pack("=BBBBI12s32s", version, kind, 0, 0, 17, b"cpg", b"tool") + payload
+    path.write_bytes(file_header() + packet_record(1, packet))
+    return path
+
+
+@pytest.mark.parametrize("field", ["pid", "name", "command", "origin"])
+@pytest.mark.parametrize("value", ["1e999", "NaN", "-1", "18", str(2**32), "null", "[]"])
+def test_invalid_program_field_is_corrupt(tmp_path, field, value):
+    fields = {"pid": 17, "name": "tool", "command": "", "origin": "", field: "VALUE"}
+    payload = json.dumps(fields).replace('"VALUE"', value).encode()
+    with pytest.raises(MessageError, match="packet 1 is truncated or corrupt"):
+        [*read(with_packet(tmp_path / "file", PacketKind.PROGRAM, payload))]
+
+
+@pytest.mark.parametrize(
+    "payload", [b"[" * 200_000, b"9" * 5000, b"[]", b"{}", b"\xff"], ids=lambda payload: repr(payload[:2])
+)
+def test_invalid_program_json_is_corrupt(tmp_path, payload):
+    with pytest.raises(MessageError, match="packet 1 is truncated or corrupt"):
+        [*read(with_packet(tmp_path / "file", PacketKind.PROGRAM, payload))]
+
+
+def test_huge_service_name_is_corrupt(tmp_path):
+    """`--write` could not fit it into a packet."""
+    path = with_packet(tmp_path / "file", PacketKind.EVENT, b"s" * 262_091 + b"\0event", version=3)
+    with pytest.raises(MessageError, match="packet 1 is truncated or corrupt"):
         [*read(path)]
 
 

@@ -125,9 +125,9 @@ def _open_decompressed(path: Path) -> Iterator[io.BufferedReader | gzip.GzipFile
 
 def _normalize_timestamp(timestamp: float | Decimal | Fraction) -> float:
     """Round to microseconds, so that pcap and pcapng files give the same timestamps."""
-    if not 0 <= timestamp < _MAX_TIMESTAMP:
-        raise ValueError(f"timestamp out of range: {timestamp}")
     seconds, microseconds = divmod(round(timestamp * _MICROSECONDS), _MICROSECONDS)
+    if not 0 <= seconds < _MAX_TIMESTAMP:
+        raise ValueError(f"timestamp out of range: {timestamp}")
     return seconds + microseconds / _MICROSECONDS
 
 

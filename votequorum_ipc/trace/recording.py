@@ -36,6 +36,9 @@ HEADER: Final = struct.Struct("=BBBBI12s32s")
 
 _MAX_NAME_BYTES: Final = 31
 _MAX_SHORT_SERVICE_BYTES: Final = 11
+_MAX_SERVICE_BYTES: Final = 255
+"""NAME_MAX, which limits the name of a libqb service."""
+
 _CALL_NUMBERS: Final = 256
 
 
@@ -178,22 +181,32 @@ def _parse_packets(path: Path) -> Iterator[_Packet]:
             payload = data[HEADER.size :]
             if version > _SHORT_SERVICE_VERSION:
                 service, payload = payload.split(b"\0", 1)
+            if len(service) > _MAX_SERVICE_BYTES:
+                raise ValueError("the service name is too long")
             if kind == PacketKind.PROGRAM:
-                programs[pid, name] = _parse_program(payload)
+                programs[pid, name] = _parse_program(pid, payload)
                 continue
             program = programs.get((pid, name)) or Program(pid, name.decode(errors="replace"))
             if (program, service) not in clients:
                 clients[program, service] = Client(program, service.rstrip(b"\0").decode())
             client = clients[program, service]
             packet = _Packet(at, PacketKind(kind), PacketFlags(flags), call_number, client, payload)
-        except (struct.error, ValueError, TypeError, KeyError) as error:
+        except (struct.error, ValueError) as error:
             raise MessageError(f"packet {number} is truncated or corrupt") from error
         yield packet
 
 
-def _parse_program(payload: bytes) -> Program:
-    fields = json.loads(payload)
-    return Program(int(fields["pid"]), str(fields["name"]), str(fields["command"]), str(fields["origin"]))
+def _parse_program(pid: int, payload: bytes) -> Program:
+    """Parse the payload of a PROGRAM packet. Raise `ValueError` unless it describes the process `pid`."""
+    try:
+        fields = json.loads(payload)
+    except RecursionError:
+        raise ValueError("the JSON is nested too deeply") from None
+    match fields:
+        case {"pid": int(described), "name": str(name), "command": str(command), "origin": str(origin)}:
+            if described == pid:
+                return Program(pid, name, command, origin)
+    raise ValueError(f"not a description of process {pid}")
 
 
 def _reassemble(packets: Iterable[_Packet]) -> Iterator[_Packet]:
