@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import os
 import socket
 import subprocess
 import sys
@@ -16,7 +17,7 @@ from harness.daemon import Daemon
 from harness.skipping import NOBODY, require_user_namespaces
 from tests.cli.command import ENVIRONMENT
 from tests.conftest import StartDaemon
-from votequorum_ipc import Library
+from votequorum_ipc import Library, addresses
 from votequorum_ipc.ipc import connect
 
 ASK = """
@@ -81,6 +82,28 @@ async def test_connect_error_suggests_filesystem_sockets(
         await connect("votequorum")
     assert contains_all(caught.value, "/votequorum", "force-filesystem-sockets", "{service}")
     assert not contains_all(caught.value, "provider")
+
+
+@pytest.mark.parametrize("directory", ["/tmp", "/var/run"])
+@pytest.mark.parametrize("is_default", [True, False], ids=["default address", "explicit address"])
+def test_hidden_socket_is_diagnosed(
+    directory: str, is_default: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """As with PrivateTmp=yes, the kernel lists the sockets, but their paths don't exist for the client."""
+    monkeypatch.setattr(addresses, "FORCE_FILESYSTEM_SOCKETS", __file__)
+    if not os.access(directory, os.W_OK):
+        pytest.skip(f"{directory} is not writable")
+    service = f"hidden-{os.getpid()}"
+    path = Path(directory, service)
+    address = None if is_default else directory + "/{service}"
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(str(path))
+        path.unlink()
+        listener.listen()
+        error = diagnosis.unreachable(service, address, "it", FileNotFoundError(errno.ENOENT, "missing"))
+    assert contains_all(error, f"listening on {path}", "cannot see that socket")
+    assert contains_all(error, "PrivateTmp=no") == (directory == "/tmp")
+    assert not contains_all(error, "force-filesystem-sockets")
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])

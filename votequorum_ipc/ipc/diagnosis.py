@@ -3,7 +3,7 @@
 The errno alone is rarely helpful, but the environment often reveals the cause:
 
 - By checking corosync's other sockets, we can tell whether the daemon is stopped, lacks the service, or
-  listens somewhere else.
+  listens somewhere else, possibly on a path that our mount namespace hides.
 - Our namespaces show whether we are in a container, which may not share the host's network.
 - If a shared file is missing while the server is still connected, we must have a different /dev/shm.
 
@@ -57,10 +57,20 @@ def unreachable(service: str, address: Address, where: str, error: OSError) -> C
 
 def _explain_no_listener(service: str, address: Address, where: str) -> str:
     listening = listening_sockets()
+    if isinstance(address, str | os.PathLike) and _is_hidden(service, address, listening):
+        return _explain_hidden_socket(service, address)
     if address is None:
         templates = ["@{service}"]
         templates += [directory + "/{service}" for directory in SOCKET_DIRECTORIES]
         for template in templates:
+            if _is_hidden(service, template, listening):
+                message = _explain_hidden_socket(service, template)
+                if isinstance(locate(service, None)[0], bytes):
+                    message += (
+                        f". This program cannot see {FORCE_FILESYSTEM_SOCKETS} either, so it must also use "
+                        f"the address {template!r}"
+                    )
+                return message
             # If the default address leads to this socket now, the server has only just started.
             if _listens(service, template, listening) and locate(service, template) != locate(service, None):
                 candidate = template.replace("{service}", service)
@@ -93,6 +103,26 @@ def _explain_no_listener(service: str, address: Address, where: str) -> str:
             f"correct. You can write '{{service}}' in an address as a placeholder for {service!r}"
         )
     return f"corosync is not running here: nothing is listening on {where}. {_not_running_hint()}"
+
+
+def _is_hidden(service: str, address: str | os.PathLike[str], listening: Container[str]) -> bool:
+    """Return whether a service listens on a filesystem socket whose path does not exist for this process."""
+    target, _ = locate(service, address)
+    return isinstance(target, str) and target in listening and not os.path.exists(target)
+
+
+def _explain_hidden_socket(service: str, address: str | os.PathLike[str]) -> str:
+    path = os.fsdecode(locate(service, address)[0])
+    advice = "Mount its directory into this program's container or mount namespace"
+    if path.startswith("/tmp/"):
+        advice = (
+            "This program may have its own /tmp: in a systemd unit, set PrivateTmp=no, and in a container, "
+            "mount the host's /tmp"
+        )
+    return (
+        f"{_server_name(service)} is listening on {path}, but this program cannot see that socket. {advice}. "
+        f"If the socket has been deleted, restart {_server_name(service)}"
+    )
 
 
 def _server_name(service: str) -> str:
