@@ -10,7 +10,7 @@ from hypothesis.vendor.pretty import pretty
 from votequorum_ipc import wire
 from votequorum_ipc.strategies import attacks, fuzz_settings, server_scripts, values_of
 from votequorum_ipc.strategies.cases import Frame, Send
-from votequorum_ipc.wire.fields import ListOf
+from votequorum_ipc.wire.fields import BytesOf, ListOf
 
 
 def sample(strategy, count):
@@ -34,6 +34,16 @@ def sent(attack_cases):
 def test_list_lengths_include_boundary_values():
     lists = sample(values_of(ListOf("n", c.Int8un, most=70)), 400)
     assert {15, 16, 17, 31, 32, 33, 63, 64, 65, 69, 70} <= set(map(len, lists))
+
+
+def test_longest_list_is_common():
+    lists = sample(values_of(ListOf("n", c.Int8un, most=384)), 300)
+    assert sum(len(items) == 384 for items in lists) > 30
+
+
+def test_payload_often_ends_with_nul():
+    payloads = sample(values_of(BytesOf("n", most=300)), 300)
+    assert sum(payload.endswith(b"\0") for payload in payloads) > 20
 
 
 @pytest.mark.extended

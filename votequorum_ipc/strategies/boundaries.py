@@ -32,6 +32,8 @@ def lengths(limit: int, *, favor_limit: bool = True) -> st.SearchStrategy[int]:
     table = [length for length in table if length <= limit]
     if favor_limit:
         table += [max(limit - 1, 0), limit, limit] * (len(table) // 30 + 1)
+        # An off-by-one error in the check of a limit only shows at exactly that length.
+        table += [limit] * (len(table) // 8)
     return st.sampled_from(sorted(table))
 
 

@@ -7,7 +7,7 @@ from typing import Final
 
 import construct as c
 
-from ..wire.fields import CountedField, CountOf, unnamed
+from ..wire.fields import CountedField, CountOf, RestOfMessage, unnamed
 
 CACHE_SIZE: Final = 256
 """The size of each cache whose keys come from layouts. A program can declare and drop any number of those."""
@@ -27,6 +27,30 @@ def is_prefixed_array(field: c.Construct) -> bool:
     We can't use `isinstance` for this, because `PrefixedArray` is a function.
     """
     return isinstance(field, c.FocusedSeq) and [sub.name for sub in field.subcons] == ["count", "items"]
+
+
+def is_greedy(field: c.Construct) -> bool:
+    """Return whether a field reads to the end of its input, and therefore takes any padding for content."""
+    field = unnamed(field)
+    if isinstance(field, c.Struct | c.Sequence):
+        return bool(field.subcons) and is_greedy(field.subcons[-1])
+    if isinstance(field, c.Adapter | c.Default):
+        return is_greedy(field.subcon)
+    return field is c.GreedyBytes or isinstance(field, c.GreedyRange | RestOfMessage)
+
+
+def depends_on_other_fields(field: c.Construct) -> bool:
+    """Return whether a field's length or type is an expression, such as `(this.words - 5) * 4`."""
+    match field:
+        case c.Switch() | c.IfThenElse():
+            return True
+        case c.StringEncoded():
+            return depends_on_other_fields(field.subcon)
+        case c.Array():
+            return callable(field.count)
+        case c.Bytes() | c.BytesInteger() | c.BitsInteger() | c.FixedSized():
+            return callable(field.length)
+    return False
 
 
 def count_field(field: c.Construct, struct: c.Struct) -> str | None:

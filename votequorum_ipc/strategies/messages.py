@@ -24,7 +24,7 @@ from ..wire.layout import REQUEST_HEADER
 from ..wire.parts import pieces
 from .boundaries import integers_between, lengths
 from .constructs import CACHE_SIZE
-from .mutations import Lie, Site, mutation_sites
+from .mutations import Lie, Site, mutation_sites, tail_sites
 from .printing import Printed
 from .services import Service, Services, is_built_in, resolve_services, select_names
 from .values import MAX_ITEMS, RANGES, fields_of, fields_with, integers, named_fields
@@ -38,11 +38,18 @@ _HEADER: Final = c.Struct(*REQUEST_HEADER)
 
 _MAX_EDGES: Final = 32
 
-_MUTATION_WEIGHTS: Final = {Lie.COUNT: 5, Lie.TERMINATOR: 5, Lie.LENGTH: 3}
+_MUTATION_WEIGHTS: Final = {Lie.COUNT: 5, Lie.TERMINATOR: 5, Lie.LENGTH: 3, Lie.PADDING: 4}
 """The relative weight of each kind of mutation. The default is 1.
 
-We mutate counts, terminators and lengths more often, because C programs often fail to check them.
+We mutate counts, terminators and lengths more often, because C programs often fail to check them. A message
+has many places with padding, and a parser may get only one of them wrong.
 """
+
+_TAIL_WEIGHT: Final = 4
+"""The weight of a string's tail, relative to other padding."""
+
+_OLD_DATA: Final = st.binary(min_size=1, max_size=8) | st.sampled_from([b"a", b"a\0", b"\xff"])
+"""The patterns that fill a string's tail."""
 
 
 @dataclass(frozen=True)
@@ -100,8 +107,9 @@ class AlmostValid(Printed):
     Attributes:
         lie: The kind of mutation.
         field: The name of the mutated field, such as "ring_id.seq". If padding was mutated, this is the name
-            of the field that precedes the padding.
-        value: The new value. For `Lie.LENGTH`, the new length of the message.
+            of the field that precedes the padding. "name.tail" is the unused end of the string "name".
+        value: The new value. For `Lie.LENGTH`, the new length of the message. For a tail, a pattern that is
+            repeated to fill it.
     """
 
     frame: Frame
@@ -279,13 +287,9 @@ def _almost_valid(draw: st.DrawFn, frames: st.SearchStrategy[Frame]) -> AlmostVa
         if length == len(data):
             length += 1
         return AlmostValid(frame, kind, "length", length)
-    candidates = sites[kind]
-    if any(site.is_abridged for site in candidates):
-        # Visiting every item of a long list is slow, so we only do that if an item can be chosen.
-        candidates = [site for site in mutation_sites(frame.layout, data) if site.kind is kind]
-    site = draw(st.sampled_from(candidates))
+    site = draw(st.sampled_from(_candidates(frame.layout, data, kind, sites[kind])))
     original = data[site.start : site.start + site.size]
-    value = draw(replacements(kind, site.size, site.format))
+    value = draw(_OLD_DATA if site.is_tail else replacements(kind, site.size, site.format))
     if kind is Lie.COUNT and site.format and draw(st.booleans()):
         # A count that is only somewhat too large passes a check against the limit.
         [count] = struct.unpack(site.format, original)
@@ -293,6 +297,17 @@ def _almost_valid(draw: st.DrawFn, frames: st.SearchStrategy[Frame]) -> AlmostVa
     if _pack(site, value) == original:
         value = _different(value)
     return AlmostValid(frame, kind, site.name, value)
+
+
+def _candidates(layout: Layout, data: bytes, kind: Lie, abridged: list[Site]) -> list[Site]:
+    """Return all sites of one kind, given the abridged ones. A site is repeated according to its weight."""
+    sites = abridged
+    if any(site.is_abridged for site in abridged):
+        # Visiting every item of a long list is slow, so we only do that if an item can be chosen.
+        sites = [site for site in mutation_sites(layout, data) if site.kind is kind and not site.is_tail]
+    if kind is Lie.PADDING:
+        return sites + list(tail_sites(layout, data)) * _TAIL_WEIGHT
+    return sites
 
 
 def arbitrary(max_size: int = 400, *, services: Services | None = None) -> st.SearchStrategy[bytes]:
@@ -365,7 +380,7 @@ def _different(value: int | bytes) -> int | bytes:
 
 def _pack(site: Site, value: int | bytes) -> bytes:
     if isinstance(value, bytes):
-        return value
+        return (value * site.size)[: site.size] if site.is_tail else value
     return struct.pack(site.format, value)
 
 

@@ -16,6 +16,7 @@ from ..wire.fields import CharArray, CountOf, unnamed
 from ..wire.header_names import HeaderNames
 from ..wire.parts import Piece, pieces
 from .constructs import count_field_names, is_prefixed_array
+from .tails import string_tails
 
 _FLOAT_CODES: Final = "efd"
 _STRINGS: Final = (CharArray, c.StringEncoded)
@@ -38,7 +39,10 @@ class Lie(enum.Enum):
     TERMINATOR = "terminator"
     """A string has no NUL terminator, or its length field is larger than its buffer."""
     PADDING = "padding"
-    """The padding contains nonzero bytes. This does not change the meaning of the message."""
+    """Padding, or the unused end of a string's buffer, contains nonzero bytes.
+
+    This does not change the meaning of the message.
+    """
 
     __repr__ = enum.Enum.__str__
 
@@ -55,13 +59,15 @@ class Site(NamedTuple):
     """The `struct` format string if these bytes hold an integer, or "" if they don't."""
     is_abridged: bool = False
     """Whether the site is in or just after an abridged list, so that it stands for other sites."""
+    is_tail: bool = False
+    """Whether this is the unused end of a string's buffer. Its new value is repeated to fill the site."""
 
 
 def mutation_sites(layout: Layout, data: bytes, *, abridged: bool = False) -> Iterator[Site]:
-    """Yield the mutation sites of a valid message, in order.
+    """Yield the mutation sites of a valid message in order, followed by its `tail_sites`.
 
     The message is parsed lazily, so finding a site in front of a long list is cheap. `abridged` skips
-    repeated items, as in `pieces`, but every kind of site still appears.
+    the tails, and repeated items as in `pieces`, but every kind of site still appears.
     """
     counts = count_field_names(layout.construct)
     previous = None
@@ -73,6 +79,15 @@ def mutation_sites(layout: Layout, data: bytes, *, abridged: bool = False) -> It
             # Padding is named after the previous field.
             yield Site(previous.name, Lie.PADDING, piece.start, piece.size, is_abridged=previous.is_abridged)
         previous = piece
+    if not abridged:
+        yield from tail_sites(layout, data)
+
+
+def tail_sites(layout: Layout, data: bytes) -> Iterator[Site]:
+    """Yield a site for the unused end of each string's buffer."""
+    for tail in string_tails(layout.construct, data):
+        # With `Lie.PADDING`, the string's own name means the padding after the buffer.
+        yield Site(f"{tail.string}.tail", Lie.PADDING, tail.start, tail.end - tail.start, is_tail=True)
 
 
 def _sites_of(piece: Piece, header: HeaderNames, *, is_count: bool) -> Iterator[Site]:

@@ -1,4 +1,4 @@
-"""Hypothesis settings for tests that start a process for each case."""
+"""Hypothesis settings for fuzzing a parser, a server, a client or an application."""
 
 from __future__ import annotations
 
@@ -10,13 +10,14 @@ fuzz_settings: Final = settings(
     max_examples=1000,
     deadline=None,
     suppress_health_check=[HealthCheck.too_slow],
-    # The explain phase would start hundreds of additional processes.
+    # The explain phase would run hundreds of additional cases, each of which may start a process.
     phases=[Phase.explicit, Phase.reuse, Phase.generate, Phase.shrink],
     report_multiple_bugs=False,
     print_blob=False,
 )
-"""A decorator for tests that call `check_server`, `check_client` or `check_application`.
+"""A decorator for tests of a parser, and for tests that call one of the `check_*` functions.
 
 It runs 1,000 cases without a deadline, stops at the first bug, and reports one shrunk counterexample.
+hypothesis's default of 100 cases misses most bugs in a parser, because many of the cases are near-copies.
 To change a setting, derive new settings: `@settings(fuzz_settings, max_examples=5000)`.
 """

@@ -20,8 +20,16 @@ from hypothesis.errors import HypothesisSideeffectWarning
 from ..wire import Layout
 from ..wire.fields import CharArray, CountedField, CountOf, ListOf, MarName, Tupled, fixed_size, unnamed
 from .boundaries import integers_between, lengths
+from .canonical import as_decoded, canonical_names, with_implied_flags
 from .combinators import weighted as weighted
-from .constructs import CACHE_SIZE, count_field, is_derived, is_prefixed_array
+from .constructs import (
+    CACHE_SIZE,
+    count_field,
+    depends_on_other_fields,
+    is_derived,
+    is_greedy,
+    is_prefixed_array,
+)
 
 RANGES: Final = {
     "b": (-(2**7), 2**7 - 1),
@@ -46,6 +54,8 @@ _MAX_FIELD_BYTES: Final = (1 << 16) + 1
 
 _MAX_PATTERN: Final = 4
 
+_MAX_ADAPTER_ROUNDS: Final = 3
+
 _MAX_STRING_BYTES: Final = 300
 _MAX_PREFIXED_STRING_BYTES: Final = 126
 """The maximum length to generate for a length-prefixed string.
@@ -57,11 +67,18 @@ some prefixes count their own size as part of the length.
 TRANSPARENT: Final = (c.Aligned, c.Default, c.Hex, c.Padded, c.Prefixed, c.Restreamed, c.Transformed)
 """Wrappers that accept the same values as the field they wrap."""
 
-_PATTERNS: Final = st.one_of(
+# Strings that parsers, paths and printf() treat specially.
+_SPECIAL_STRINGS: Final = [b"a", b"a", b"9", b"-1", b"%s%n", b"%s", b"a.", b"../", b" ", b"\n", b"\xff"]
+# Random bytes are rarely valid UTF-8, and rarely start or end with whitespace.
+_MULTIBYTE_STRINGS: Final = [" é".encode(), "\t€ ".encode()]
+
+_TEXT_PATTERNS: Final = st.one_of(
     st.binary(min_size=1, max_size=FEW_ITEMS),
-    # Strings that parsers, paths and printf() treat specially.
-    st.sampled_from([b"a", b"a", b"9", b"-1", b"%s%n", b"%s", b"a.", b"../", b" ", b"\n", b"\xff"]),
+    st.sampled_from(_SPECIAL_STRINGS + _MULTIBYTE_STRINGS),
 )
+
+_BINARY_PATTERNS: Final = _TEXT_PATTERNS | st.sampled_from([b"\0", b"a\0"])
+"""A program that treats binary data as a C string loses the NULs, or everything after the first one."""
 
 _registered: dict[object, st.SearchStrategy[Any]] = {}
 
@@ -73,7 +90,7 @@ def register_strategy(
 
     Args:
         target: A construct, a construct class such as your own `Adapter`, or a layout. Use a layout if its
-            fields depend on each other, as with `Switch`.
+            fields depend on each other, as with `Switch` or a computed length.
         strategy: Generates the field's values. For a layout, it must generate the arguments of `encode`.
 
     Raises:
@@ -111,7 +128,8 @@ def fields_with(
     fields = named_fields(layout)
     for name, default in layout.defaults.items():
         if name not in chosen:
-            chosen[name] = weighted((3, st.just(default)), (1, values_of(fields[name])))
+            usual = st.just(as_decoded(fields[name], default))
+            chosen[name] = weighted((3, usual), (1, values_of(fields[name])))
     return _members(layout.construct, fields, chosen, str(layout), max_items)
 
 
@@ -192,14 +210,14 @@ def texts(most_bytes: int) -> st.SearchStrategy[str]:
     Args:
         most_bytes: The maximum encoded length, not counting the terminator.
     """
-    raw = byte_strings(most_bytes)
+    raw = _byte_strings(lengths(most_bytes), _TEXT_PATTERNS)
     return raw.map(lambda value: value.replace(b"\0", b"x").decode("utf-8", "surrogateescape"))
 
 
 @functools.lru_cache(CACHE_SIZE)
 def byte_strings(max_size: int) -> st.SearchStrategy[bytes]:
     """Generate byte strings of up to `max_size` bytes."""
-    return _byte_strings(lengths(max_size), _PATTERNS)
+    return _byte_strings(lengths(max_size), _BINARY_PATTERNS)
 
 
 def integers(code: str) -> st.SearchStrategy[int]:
@@ -225,12 +243,17 @@ def _values(field: c.Construct, path: str, max_items: int) -> st.SearchStrategy[
         if strategy is not None:
             return strategy
     strategy = _containers(field, path, max_items)
-    if strategy is None:
-        raise TypeError(
-            f"cannot derive a strategy for {path} ({type(field).__name__}); "
-            "supply one with votequorum_ipc.strategies.register_strategy()"
-        )
-    return strategy
+    if strategy is not None:
+        return strategy
+
+    if depends_on_other_fields(field):
+        advice = "it depends on other fields, so supply one for the whole layout"
+    else:
+        advice = "supply one"
+    raise TypeError(
+        f"cannot derive a strategy for {path} ({type(field).__name__}); "
+        f"{advice} with votequorum_ipc.strategies.register_strategy()"
+    )
 
 
 def _numbers(field: c.Construct) -> st.SearchStrategy[Any] | None:
@@ -253,12 +276,11 @@ def _numbers(field: c.Construct) -> st.SearchStrategy[Any] | None:
 
 def _enumerations(field: c.Construct) -> st.SearchStrategy[Any] | None:
     match field:
-        case c.Enum():
-            return st.sampled_from([str(name) for name in field.encmapping])
-        case c.Mapping():
-            return st.sampled_from(list(field.encmapping))
+        case c.Enum() | c.Mapping():
+            return st.sampled_from(canonical_names(field))
         case c.FlagsEnum():
-            return _dictionaries(dict.fromkeys(field.flags, st.booleans()), None)
+            flags = _dictionaries(dict.fromkeys(field.flags, st.booleans()), None)
+            return flags.map(lambda drawn: with_implied_flags(field, drawn))
     if field is c.Flag:
         return st.booleans()
     return None
@@ -279,7 +301,7 @@ def _strings(field: c.Construct) -> st.SearchStrategy[Any] | None:
         case c.StringEncoded():
             return _encodable_text(field.encoding, _MAX_STRING_BYTES)
         case c.Bytes(length=int(length)):
-            return _byte_strings(st.just(length), _PATTERNS)
+            return _byte_strings(st.just(length), _BINARY_PATTERNS)
     return None
 
 
@@ -289,13 +311,9 @@ def _containers(field: c.Construct, path: str, max_items: int) -> st.SearchStrat
             members = [_values(member, path, max_items) for member in field.subcon.subcons if member.name]
             return st.builds(field.record, *members)
         case c.Struct():
-            named = {member.name: member for member in field.subcons if member.name}
-            return _members(field, named, {}, path, max_items)
+            return _nested_structs(field, path, max_items)
         case c.Sequence():
-            items = [
-                st.none() if is_derived(item) else _values(item, path, max_items) for item in field.subcons
-            ]
-            return st.tuples(*items).map(list)
+            return _sequences(field, path, max_items)
         case c.Array(count=int(count)):
             return _lists(field.subcon, _values(field.subcon, f"{path}[]", FEW_ITEMS), st.just(count), list)
         case CountedField() | c.GreedyRange():
@@ -308,14 +326,36 @@ def _containers(field: c.Construct, path: str, max_items: int) -> st.SearchStrat
     return _wrappers(field, path, max_items)
 
 
+def _nested_structs(field: c.Struct, path: str, max_items: int) -> st.SearchStrategy[dict[str, Any]]:
+    named = {member.name: member for member in field.subcons if member.name}
+    structs = _members(field, named, {}, path, max_items)
+    # `decode` only returns a tuple for a `ListOf` at the top level of a message.
+    lists = [name for name, member in named.items() if isinstance(unnamed(member), ListOf)]
+    if lists:
+        return structs.map(lambda values: values | {name: list(values[name]) for name in lists})
+    return structs
+
+
+def _sequences(field: c.Sequence, path: str, max_items: int) -> st.SearchStrategy[Any]:
+    items = [st.none() if is_derived(item) else _values(item, path, max_items) for item in field.subcons]
+    sequences = st.tuples(*items).map(list)
+    if any(map(is_derived, field.subcons)):
+        return sequences.map(lambda values: as_decoded(field, values))
+    return sequences
+
+
 def _wrappers(field: c.Construct, path: str, max_items: int) -> st.SearchStrategy[Any] | None:
     if isinstance(field, c.ExprAdapter):
         return _adapted(field, _values(field.subcon, path, max_items))
     if isinstance(field, c.Prefixed | c.Padded):
-        return _values(field.subcon, path, min(max_items, _capacity(field))).filter(_fits(field))
-    if isinstance(field, TRANSPARENT):
-        return _values(field.subcon, path, max_items)
-    return None
+        values = _values(field.subcon, path, min(max_items, _capacity(field))).filter(_fits(field))
+    elif isinstance(field, TRANSPARENT):
+        values = _values(field.subcon, path, max_items)
+    else:
+        return None
+    if isinstance(field, c.Aligned | c.Padded) and is_greedy(field.subcon):
+        return values.map(lambda value: as_decoded(field, value))
+    return values
 
 
 def _members(
@@ -417,12 +457,17 @@ def _overridden(
 def _adapted(draw: st.DrawFn, adapter: c.Adapter, raw_values: st.SearchStrategy[Any]) -> Any:
     """Generate raw values for an adapter's underlying field, and decode them with the adapter."""
     data = adapter.subcon.build(draw(raw_values))
-    try:
-        value = adapter.parse(data)
-        adapter.build(value)
-    except Exception:  # The adapter may reject a value with any exception.
-        reject()
-    return value
+    # An adapter that rounds may encode its own result as other bytes, which decode to another value.
+    for _ in range(_MAX_ADAPTER_ROUNDS):
+        try:
+            value = adapter.parse(data)
+            rebuilt = adapter.build(value)
+            if rebuilt == data or adapter.parse(rebuilt) == value:
+                return value
+        except Exception:  # The adapter may reject a value with any exception.
+            break
+        data = rebuilt
+    return reject()
 
 
 def _any_length(field: c.Construct, path: str, max_items: int) -> st.SearchStrategy[Any]:
