@@ -120,8 +120,8 @@ def key_options(function: Callable[..., None]) -> Callable[..., None]:
 def command() -> None:
     """Read, modify and track corosync's cmap keys.
 
-    See cmap_keys(7) for the meaning of the keys. Changes affect only this node, and are lost when corosync
-    stops.
+    See cmap_keys(7) for the meaning of the keys. A key changes only on this node, and the change is lost when
+    corosync stops. Its effect can still reach the whole cluster.
     """
 
 

@@ -1,4 +1,4 @@
-"""Defines every message with the `construct` library. This package does no I/O.
+"""Defines the messages with the `construct` library. This package does no I/O.
 
 `votequorum`, `quorum`, `cmap`, `cfg` and `cpg` define corosync's services, and `setup` defines libqb's own
 messages and shared memory. Use `ServiceMessages` to define the messages of any other libqb service.
