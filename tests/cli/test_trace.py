@@ -133,6 +133,17 @@ def test_summary_starts_with_most_frequent():
     assert most_frequent.split() == [str(len(gets)), "0", "corosync-quorumtool", "cmap.get"]
 
 
+def test_message_without_id_does_not_end_replay(tmp_path):
+    client = Client(Program(7, "tool"), "votequorum")
+    recorder = Recorder(tmp_path / "file")
+    recorder.add(SeenCall(1, client, b"abc"), Trouble(2, client, "later"))
+    recorder.close()
+    result = CliRunner().invoke(app, ["trace", "--read", str(tmp_path / "file")])
+    first, second = result.output.splitlines()
+    assert first.endswith("unknown message = no answer")
+    assert second.endswith("later")
+
+
 def test_non_pcap_file_is_rejected(tmp_path):
     path = tmp_path / "file"
     path.write_text("text")

@@ -56,10 +56,11 @@ class Client:
         return self.service not in KNOWN_SERVICES
 
     def layout(self, kind: Kind, message: bytes) -> Layout | None:
-        """Return the layout of a message, or None if the message is empty or unknown."""
-        if not message:
+        """Return the layout of a message, or None if the message is unknown or too short for an id."""
+        try:
+            return _LAYOUTS.get((self.service, kind, message_id(message)))
+        except MessageError:
             return None
-        return _LAYOUTS.get((self.service, kind, message_id(message)))
 
 
 @dataclass(slots=True)
