@@ -60,25 +60,9 @@ def _explain_no_listener(service: str, address: Address, where: str) -> str:
     if isinstance(address, str | os.PathLike) and _is_hidden(service, address, listening):
         return _explain_hidden_socket(service, address)
     if address is None:
-        templates = ["@{service}"]
-        templates += [directory + "/{service}" for directory in SOCKET_DIRECTORIES]
-        for template in templates:
-            if _is_hidden(service, template, listening):
-                message = _explain_hidden_socket(service, template)
-                if isinstance(locate(service, None)[0], bytes):
-                    message += (
-                        f". This program cannot see {FORCE_FILESYSTEM_SOCKETS} either, so it must also use "
-                        f"the address {template!r}"
-                    )
-                return message
-            # If the default address leads to this socket now, the server has only just started.
-            if _listens(service, template, listening) and locate(service, template) != locate(service, None):
-                candidate = template.replace("{service}", service)
-                return (
-                    f"{_server_name(service)} is listening on {candidate}, but this program tried {where}. "
-                    f"This can happen if only one of the two processes can see {FORCE_FILESYSTEM_SOCKETS}. "
-                    f"Make that file visible to both or neither, or use the address {template!r}"
-                )
+        explanation = _explain_other_location(service, where, listening)
+        if explanation is not None:
+            return explanation
 
     if service not in KNOWN_SERVICES:
         return f"nothing is listening on {where}; {_other_service_hint(service)}"
@@ -103,6 +87,31 @@ def _explain_no_listener(service: str, address: Address, where: str) -> str:
             f"correct. You can write '{{service}}' in an address as a placeholder for {service!r}"
         )
     return f"corosync is not running here: nothing is listening on {where}. {_not_running_hint()}"
+
+
+def _explain_other_location(service: str, where: str, listening: Container[str]) -> str | None:
+    """Explain why the default address misses a service that listens in one of libqb's usual places."""
+    default, _ = locate(service, None)
+    templates = ["@{service}"]
+    templates += [directory + "/{service}" for directory in SOCKET_DIRECTORIES]
+    for template in templates:
+        if _is_hidden(service, template, listening):
+            message = _explain_hidden_socket(service, template)
+            if isinstance(default, bytes):
+                message += (
+                    f". This program cannot see {FORCE_FILESYSTEM_SOCKETS} either, so it must also use the "
+                    f"address {template!r}"
+                )
+            return message
+        # If the default address leads to this socket now, the server has only just started.
+        if _listens(service, template, listening) and locate(service, template) != locate(service, None):
+            candidate = template.replace("{service}", service)
+            return (
+                f"{_server_name(service)} is listening on {candidate}, but this program tried {where}. "
+                f"This can happen if only one of the two processes can see {FORCE_FILESYSTEM_SOCKETS}. "
+                f"Make that file visible to both or neither, or use the address {template!r}"
+            )
+    return None
 
 
 def _is_hidden(service: str, address: str | os.PathLike[str], listening: Container[str]) -> bool:
