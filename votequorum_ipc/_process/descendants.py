@@ -85,7 +85,7 @@ def is_child(pid: int) -> bool:
 def search_for_child(first_pid: int) -> int | None:
     """Find one child of this process without /proc, by trying each pid in the order of their allocation.
 
-    This takes several seconds if the child's pid is millions away from `first_pid`.
+    This can take more than ten seconds if the child's pid is millions away from `first_pid`.
     """
     pids = itertools.chain(range(first_pid, _pid_max()), range(1, first_pid))
     return next(filter(is_child, pids), None)
