@@ -18,7 +18,7 @@ from votequorum_ipc._util.printing import pluralize
 try:
     import click
 except ImportError:
-    sys.exit("fuzzing needs click; run pip install -e '.[test]' in the checkout")
+    sys.exit("fuzzing needs click; run pip install -e '.[fuzz,cli]' pytest in the checkout")
 
 if TYPE_CHECKING:
     from .failures import Replay
@@ -88,7 +88,7 @@ def command(
     """
     if missing := [package for package in _REQUIRED_PACKAGES if find_spec(package) is None]:
         raise click.UsageError(
-            f"fuzzing needs {', '.join(missing)}; run pip install -e '.[test]' in the checkout"
+            f"fuzzing needs {', '.join(missing)}; run pip install -e '.[fuzz,cli]' pytest in the checkout"
         )
     # Import these modules late, after we've checked that their dependencies are installed.
     from .guided import ATHERIS_TARGETS, atheris_command
