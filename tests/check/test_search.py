@@ -50,6 +50,7 @@ CONFIGS: dict[str, tuple[ClusterConfig, DeviceKind | None]] = {
     "downscale": (ClusterConfig.of(3, allow_downscale=True), None),
     "uneven": (ClusterConfig((NodeConfig(1, votes=2), NodeConfig(2), NodeConfig(3))), None),
     "ffsplit": (ClusterConfig.of(2, device=DEVICE), DeviceKind.FFSPLIT),
+    "2nodelms": (ClusterConfig.of(2, device=DEVICE), DeviceKind.TWO_NODE_LMS),
     "exclusive": (ClusterConfig.of(2, device=DEVICE), DeviceKind.EXCLUSIVE),
     "careless": (ClusterConfig.of(2, device=DEVICE), DeviceKind.CARELESS),
     "lms device": (ClusterConfig.of(3, device=DeviceConfig()), DeviceKind.LMS),

@@ -185,12 +185,12 @@ class DeviceModel:
         Before lms decides about a partition, it only waits for the previous ring mates of its members. The
         other nodes may still appear in their old rings, so a partition that is forming can look too small.
 
-        2nodelms waits for no other node. If a newcomer reports a merge first, it is refused, because the node
-        with the vote still appears in a different ring.
+        2nodelms waits for no other node. If a newcomer reports a change first, it is refused, because the
+        node with the vote still appears in a different ring. It then remains a newcomer.
         """
-        is_merge = [len(group) for group in groups] == [2] and groups != old_groups
-        if self.kind is DeviceKind.TWO_NODE_LMS and is_merge and voted_for:
-            yield voted_for
+        if self.kind is DeviceKind.TWO_NODE_LMS and voted_for and sum(map(len, groups)) == 2:
+            for usual in self._lms(groups, True, voted_for, old_groups):
+                yield usual & voted_for
         if self.kind is not DeviceKind.LMS or set(chain(*groups)) != set(chain(*old_groups)):
             return
         (usual,) = self._lms(groups, True, voted_for, old_groups)
