@@ -32,7 +32,7 @@ SERVICE: Final = "quorum"
 _MODEL_1_REQUIREMENT: Final = "quorum model 1 requires corosync 3.1.0 or later (use model=0)"
 
 _HINTS: Final = {
-    "trackstart EXIST": "tracking is already enabled on this handle (the current state was resent anyway)",
+    "trackstart EXIST": "tracking is already enabled on this handle",
     "model_gettype INVALID_PARAM": _MODEL_1_REQUIREMENT,
 }
 
@@ -150,8 +150,8 @@ class Quorum(Handle[QuorumEvent]):
                 only), then a quorum notification.
 
         Raises:
-            Exist: Tracking is already enabled on this handle. Despite the error, the daemon still sends the
-                current state.
+            Exist: Tracking is already enabled on this handle. With CURRENT or CHANGES, the daemon still
+                sends the current state.
         """
         self._events_started = True
         await self._call(Call(wire.TRACKSTART, wire.TRACKSTART_RESPONSE, track_flags=flags))

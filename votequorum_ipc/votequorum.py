@@ -57,7 +57,7 @@ _HINTS: Final = {
     "setvotes INVALID_PARAM": (
         "the cluster would lose quorum if node {nodeid} had {votes} votes; start more nodes first"
     ),
-    "trackstart EXIST": "tracking is already enabled on this handle (the current state was resent anyway)",
+    "trackstart EXIST": "tracking is already enabled on this handle",
     "trackstop NOT_EXIST": "tracking is not enabled on this handle",
     "qdevice_register ACCESS": _DEVICE_NOT_ALLOWED,
     "qdevice_register EXIST": (
@@ -210,8 +210,8 @@ class Votequorum(Handle[VotequorumEvent]):
                 quorum notification.
 
         Raises:
-            Exist: Tracking is already enabled on this handle. Despite the error, the daemon still sends the
-                current state.
+            Exist: Tracking is already enabled on this handle. With CURRENT or CHANGES, the daemon still
+                sends the current state.
         """
         if isinstance(context, TrackFlags):
             warn(

@@ -112,8 +112,8 @@ class Quorum(Handle[QuorumEvent]):
                 only), then a quorum notification.
 
         Raises:
-            Exist: Tracking is already enabled on this handle. Despite the error, the daemon still sends the
-                current state.
+            Exist: Tracking is already enabled on this handle. With CURRENT or CHANGES, the daemon still
+                sends the current state.
         """
         self._run(self._handle.trackstart(flags), timeout)
 

@@ -13,9 +13,9 @@ class QuorumNotification:
 
     Attributes:
         context: The value that was passed to `trackstart`.
-        quorate: Whether this partition has quorum.
-        nodes: The state of every node that has ever been a member, and of the local quorum device if one is
-            registered.
+        quorate: Whether the local node has quorum.
+        nodes: The state of every node that the daemon has seen since it started, and of the local quorum
+            device if one is registered.
     """
 
     context: int
@@ -40,7 +40,7 @@ class NodelistNotification:
 
 @dataclass(frozen=True, slots=True)
 class ExpectedVotesNotification:
-    """The expected votes changed (votequorum event 4).
+    """The expected votes were set or have risen (votequorum event 4).
 
     Attributes:
         context: The value that was passed to `trackstart`.
@@ -76,7 +76,7 @@ class QuorumV0Notification:
     """The quorum state or the membership changed (quorum event 3, model 0).
 
     Attributes:
-        quorate: Whether this partition has quorum.
+        quorate: Whether the local node has quorum.
         ring_seq: The `seq` of the current ring id.
         members: The ids of the nodes in this partition.
     """
@@ -92,7 +92,7 @@ class QuorumV1Notification:
 
     Attributes:
         ring_id: The id of the current membership.
-        quorate: Whether this partition has quorum.
+        quorate: Whether the local node has quorum.
         members: The ids of the nodes in this partition.
     """
 

@@ -92,5 +92,5 @@ class NodeInfo(NamedTuple):
 
     @property
     def quorate(self) -> bool:
-        """Whether the responding node's partition is quorate (`InfoFlags.QUORATE`)."""
+        """Whether the responding node is quorate (`InfoFlags.QUORATE`)."""
         return InfoFlags.QUORATE in self.flags
