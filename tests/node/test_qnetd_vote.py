@@ -128,5 +128,19 @@ def test_2nodelms_margin_has_a_condition() -> None:
     assert (margin.nodes, margin.unconditional) == (1, 0)
 
 
+@pytest.mark.parametrize("at_start", [0, 1])
+async def test_reload_cannot_change_wait_for_all(at_start: int) -> None:
+    """The key in cmap changes, but votequorum keeps the setting that it started with."""
+    async with simulated_cluster(
+        config=layout("ffsplit", wait_for_all=at_start, sync_timeout=3000)
+    ) as cluster:
+        for nodeid in (1, 2):
+            cluster.qdevice(nodeid, name="Qdevice")
+        cluster.reload(layout("ffsplit", wait_for_all=1 - at_start, sync_timeout=3000))
+        margin = (await cluster_status(cluster.address(1))).margin
+    assert margin is not None
+    assert margin.alone == ((1, 2) if at_start else ())
+
+
 def test_other_device_has_no_qnetd_rules() -> None:
     assert running_margin(layout("2nodelms"), name="witness").nodes == 1

@@ -111,7 +111,7 @@ def device_assumption(
     if cluster.device.is_qnetd:
         assumption = f"the quorum device votes like corosync-qnetd with {kind}"
         if qnetd_assumption:
-            assumption += f", that {qnetd_assumption}"
+            assumption += f", and that {qnetd_assumption}"
         return assumption
     duties = []
     if needs_vote:

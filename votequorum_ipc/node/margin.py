@@ -64,7 +64,7 @@ def margin(
         return Margin(False)
     qnetd = None
     if is_corosync_qdevice(infos[local]):
-        qnetd = QnetdVote(keys or {})
+        qnetd = QnetdVote(keys or {}, wait_for_all=InfoFlags.WAIT_FOR_ALL in infos[local].flags)
     partition = _Partition(infos, infos[local], tie_breaker, qnetd)
     fatal = partition.smallest_fatal_set()
     return Margin(

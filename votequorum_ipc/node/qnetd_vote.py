@@ -29,6 +29,7 @@ class QnetdVote:
 
     Args:
         keys: The node list, and the values of `QNETD_KEYS` and `TIMEOUT_KEYS`. Empty if cmap is unavailable.
+        wait_for_all: Whether that option is in effect. A reload changes its key, but not its effect.
 
     Attributes:
         outlasts_connection: Whether corosync-qdevice keeps its vote after losing qnetd, until the membership
@@ -36,11 +37,12 @@ class QnetdVote:
         favorite: With 2nodelms, the tie-breaker node. Otherwise, None.
     """
 
-    def __init__(self, keys: Mapping[str, Value]) -> None:
+    def __init__(self, keys: Mapping[str, Value], *, wait_for_all: bool) -> None:
         algorithm = str(keys.get(_ALGORITHM, "ffsplit"))
-        wait_for_all = bool(keys.get(_WAIT_FOR_ALL))
         self._node_ids = node_votes(keys).keys()
-        self.outlasts_connection = algorithm == "2nodelms" or (algorithm == "lms" and wait_for_all)
+        # corosync-qdevice reads the key when it starts, which may have been before or after a reload.
+        device_may_wait = wait_for_all or bool(keys.get(_WAIT_FOR_ALL))
+        self.outlasts_connection = algorithm == "2nodelms" or (algorithm == "lms" and device_may_wait)
         self.favorite = None
         if algorithm == "2nodelms":
             self.favorite = _tie_breaker_node(str(keys.get(_TIE_BREAKER, "lowest")), self._node_ids)
