@@ -39,9 +39,9 @@ class Descendant(NamedTuple):
     """The process group. Like `session`, it is None if it is unknown or may contain unrelated processes."""
 
     @classmethod
-    def of(cls, pid: int) -> Descendant | None:
+    def of(cls, pid: int, *, may_be_hidden: bool) -> Descendant | None:
         """Inspect a process. Return None if it no longer exists."""
-        is_hidden = not is_visible(pid)
+        is_hidden = may_be_hidden and not is_visible(pid)
         try:
             # If the process calls setsid(2) in between, its new group must not appear in its old session.
             group = os.getpgid(pid)

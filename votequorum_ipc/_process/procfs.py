@@ -26,6 +26,16 @@ def has_own_proc() -> bool:
     return own_proc_pid() == os.getpid()
 
 
+def may_hide_processes() -> bool:
+    """Return whether /proc may lack some processes of our pid namespace, or list them under other pids."""
+    try:
+        mounts = Path("/proc/self/mounts").read_bytes()
+    except OSError:
+        return True
+    # The kernel omits this option if it is off.
+    return b"hidepid=" in mounts or not has_own_proc()
+
+
 def is_visible(pid: int) -> bool:
     """Return whether /proc describes a process under this pid."""
     return has_own_proc() and _parent_of(pid) is not None
@@ -62,10 +72,14 @@ def _descendants_of(ancestor: int) -> list[int]:
             pid = int(directory.name)
             visible_children[_parent_of(pid)].append(pid)
 
+    needs_lists = may_hide_processes()
     found = [ancestor]
     seen = {ancestor}
     for pid in found:
-        for child in visible_children[pid] + _listed_children(pid):
+        children = visible_children[pid]
+        if needs_lists:
+            children.extend(_listed_children(pid))
+        for child in children:
             if child not in seen:
                 seen.add(child)
                 found.append(child)

@@ -17,7 +17,7 @@ from typing import Final
 from .._util.kernel import become_subreaper, boottime, die_with_parent
 from .descendants import Descendant, is_child, search_for_child, signal_targets
 from .inherited import reset_signal_handlers, unblock_signals
-from .procfs import own_descendants
+from .procfs import may_hide_processes, own_descendants
 
 Process = subprocess.Popen[bytes]
 
@@ -175,11 +175,14 @@ class ProcessTree:
         _request_exit(signal_targets(descendants, self._running))
         signaled = _pids_and_groups(descendants)
         may_have_missed_some = any(each.is_hidden for each in descendants)
+        needs_rescans = may_hide_processes()
 
         while self.has_children():
             self.wait(deadline)
             if boottime() >= deadline:
                 return
+            if not needs_rescans:
+                continue
             # The children of a hidden process may only turn up when we adopt them. Any other new process is
             # part of the command's shutdown, which we must not interrupt.
             descendants = self.descendants()
@@ -231,7 +234,9 @@ class ProcessTree:
 
 
 def _inspect(pids: Iterable[int]) -> list[Descendant]:
-    return [each for each in map(Descendant.of, pids) if each is not None]
+    may_be_hidden = may_hide_processes()
+    inspected = (Descendant.of(pid, may_be_hidden=may_be_hidden) for pid in pids)
+    return [each for each in inspected if each is not None]
 
 
 def _pids_and_groups(descendants: Sequence[Descendant]) -> set[int]:
