@@ -125,8 +125,8 @@ def _explain_hidden_socket(service: str, address: str | os.PathLike[str]) -> str
     advice = "Mount its directory into this program's container or mount namespace"
     if path.startswith("/tmp/"):
         advice = (
-            "This program may have its own /tmp: in a systemd unit, set PrivateTmp=no, and in a container, "
-            "mount the host's /tmp"
+            "This program or the server may have its own /tmp: in their systemd units, set PrivateTmp=no, "
+            "and in a container, mount the host's /tmp"
         )
     return (
         f"{_server_name(service)} is listening on {path}, but this program cannot see that socket. {advice}. "
