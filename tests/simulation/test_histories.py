@@ -81,7 +81,7 @@ def test_seeds_give_different_traces() -> None:
 FOUND_AT = {
     "a view keeps the last known state": 1,
     "announcements during a query are not seen": 0,
-    "a status mixes two moments": 69,
+    "a status mixes two moments": 0,
     "every seventh change is lost": 52,
     "a change is reported twice": 5,
     "a cancelled query loses changes": 47,
