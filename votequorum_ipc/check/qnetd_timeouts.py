@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
+from .._qnetd import QnetdTiming
 from ..cluster import ClusterConfig
 from .devices import DeviceKind, qnetd_timing, totem_timeouts
 from .failures import Failure
@@ -17,22 +18,21 @@ from .healthy_cluster import HealthyCluster
 _SUGGESTED_TIMEOUTS: Final = (10_000, 5000, 2000)
 
 
-def _vote_gap(config: ClusterConfig, kind: DeviceKind | None) -> float:
+def _vote_gap(config: ClusterConfig, timing: QnetdTiming) -> float:
     """Return how many seconds the survivors of a crash can lack qnetd's vote, or 0 if it arrives in time."""
     if config.device is None or config.device.votes == 0 or len(config.nodes) == 1:
-        return 0.0
-    timing = qnetd_timing(config, kind)
-    if timing is None:
         return 0.0
     return max(0, -timing.spare_time) / 1000
 
 
 def interruption(cluster: HealthyCluster, failure: Failure) -> float:
     """Return how many seconds the nodes that survive `failure` can lack a vote that they need, or 0."""
-    # A node that is only cut off from the other nodes reports its new membership to qnetd.
-    if cluster.device is None or failure.is_fatal or failure.cut_off:
+    if cluster.device is None or cluster.device.timing is None:
         return 0.0
-    gap = _vote_gap(cluster.config, cluster.device.kind)
+    # A node that is only cut off from the other nodes reports its new membership to qnetd.
+    if failure.is_fatal or failure.cut_off:
+        return 0.0
+    gap = _vote_gap(cluster.config, cluster.device.timing)
     if gap and not cluster.split((failure.goes_on,), device_works=False).quorate:
         return gap
     return 0.0
@@ -50,11 +50,12 @@ def describe_duration(config: ClusterConfig, gap: float) -> str:
 
 def timeout_warning(config: ClusterConfig, kind: DeviceKind | None) -> str | None:
     """Return a warning with a remedy if qnetd's vote can arrive too late, and None otherwise."""
-    gap = _vote_gap(config, kind)
+    timing = qnetd_timing(config, kind)
+    if timing is None:
+        return None
+    gap = _vote_gap(config, timing)
     if not gap:
         return None
-    timing = qnetd_timing(config, kind)
-    assert timing is not None
     delay = timing.vote_delay
     wait = timing.membership_delay + timing.sync_timeout
 

@@ -5,8 +5,8 @@ nodes with the most votes are the ones whose failure does the most damage. If se
 number of votes, we fail the tie-breaker node first. If a device votes for only some members, its vote
 disappears once all of those members have failed, so we try that case as well.
 
-Failures are assumed to be simultaneous, and a device is assumed to keep voting for the same members. With
-last_man_standing, the partition can survive further failures once last_man_standing_window has elapsed.
+Failures are assumed to be simultaneous, and an unknown device is assumed to keep voting for the same members.
+With last_man_standing, the partition can survive further failures once last_man_standing_window has elapsed.
 
 We only know how corosync-qdevice behaves: it votes for every member that is connected to qnetd, and
 `qnetd_vote` predicts whether it keeps doing so if other members fail. For any other device, we also count the
@@ -166,10 +166,9 @@ class _Partition:
         return ""
 
     def _refusal(self, lost: Collection[int]) -> str:
-        survivors = self._votes.keys() - set(lost)
-        if self._qnetd is None or not survivors:
+        if self._qnetd is None or len(lost) == len(self._votes):
             return ""
-        return self._qnetd.refusal(survivors)
+        return self._qnetd.refusal(self._votes.keys() - lost)
 
     def _survives_with_current_votes(self, lost: Collection[int]) -> bool:
         if len(lost) == len(self._votes):
