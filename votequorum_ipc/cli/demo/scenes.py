@@ -56,7 +56,7 @@ SCENES: Final = (
     ),
     Scene(
         heading="Frames",
-        text="Every message is defined with the construct library. This is the request that getinfo() sent.",
+        text="The messages are defined with the construct library. This is the request that getinfo() sent.",
         statements=(
             "from votequorum_ipc.wire.votequorum import GETINFO",
             'frame = GETINFO.construct.build({"nodeid": 0})',
