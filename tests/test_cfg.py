@@ -89,6 +89,19 @@ async def test_link_status_matches_cfgtool(
         assert (await cfg.node_status_get(2)).reachable
 
 
+async def test_udpu_status_has_only_the_peer_address(start_cluster: StartCluster) -> None:
+    pair = start_cluster(Config(nodes=(Node(1), Node(2))))
+    async with await connected(pair[1]) as cfg:
+        [peer] = await cfg.get_node_addrs(2)
+        link = (await cfg.node_status_get(2)).link_status[0]
+        assert (link.src_ipaddr, link.dst_ipaddr) == (str(peer), "")
+
+
+async def test_udpu_unknown_node_is_unreachable(start_daemon: StartDaemon) -> None:
+    async with await connected(start_daemon(Config())) as cfg:
+        assert not (await cfg.node_status_get(99)).reachable
+
+
 @all_backends()
 async def test_ring_address_matches_cfgtool(knet_daemon: Daemon) -> None:
     printed = knet_daemon.run(["corosync-cfgtool", "-s"], check=True).stdout
