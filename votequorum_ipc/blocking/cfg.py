@@ -66,8 +66,8 @@ class Cfg(Handle[ShutdownNotification]):
     def node_status_get(self, nodeid: int, version: int = 1, *, timeout: float | None = None) -> NodeStatus:
         """Return a node's reachability and the state of its links (corosync_cfg_node_status_get).
 
-        Requires corosync 3.1.1 or later. With the udpu transport, a link's `src_ipaddr` is the address of the
-        queried node, and `dst_ipaddr` is empty.
+        Requires corosync 3.1.1 or later. With the udp and udpu transports, a link's `src_ipaddr` is the
+        address of the queried node, and `dst_ipaddr` is empty.
 
         Args:
             nodeid: The node to query. 0 does not mean the local node here; call `local_get` to get the local
@@ -75,7 +75,7 @@ class Cfg(Handle[ShutdownNotification]):
             version: The version of the status struct. corosync only defines version 1.
 
         Raises:
-            FailedOperation: The node is not configured. With udpu, it is reported as unreachable instead.
+            FailedOperation: The node is not configured. udp and udpu report it as unreachable instead.
             NotSupported: The version is unknown, or the daemon is corosync 2.x.
             InvalidParam: The daemon is corosync 3.0.0 through 3.1.0.
         """

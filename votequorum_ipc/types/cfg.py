@@ -26,7 +26,7 @@ class LinkStatus(NamedTuple):
         connected: Whether the link can carry traffic.
         dynconnected: Whether the link was activated by a peer with a dynamic address.
         mtu: The path MTU that knet has discovered, in bytes, or 0 if it is unknown.
-        src_ipaddr: The local address.
+        src_ipaddr: The local address. See `Cfg.node_status_get` for the udp and udpu transports.
         dst_ipaddr: The remote address.
     """
 
