@@ -89,6 +89,14 @@ async def test_link_status_matches_cfgtool(
         assert (await cfg.node_status_get(2)).reachable
 
 
+@pytest.fixture
+def udpu() -> None:
+    """Skip the test if the harness has to use knet instead of its default, udpu."""
+    if installation.demands_encryption():
+        pytest.skip("this corosync has no udpu transport")
+
+
+@pytest.mark.usefixtures("udpu")
 async def test_udpu_status_has_only_the_peer_address(start_cluster: StartCluster) -> None:
     pair = start_cluster(Config(nodes=(Node(1), Node(2))))
     async with await connected(pair[1]) as cfg:
@@ -97,6 +105,7 @@ async def test_udpu_status_has_only_the_peer_address(start_cluster: StartCluster
         assert (link.src_ipaddr, link.dst_ipaddr) == (str(peer), "")
 
 
+@pytest.mark.usefixtures("udpu")
 async def test_udpu_unknown_node_is_unreachable(start_daemon: StartDaemon) -> None:
     async with await connected(start_daemon(Config())) as cfg:
         assert not (await cfg.node_status_get(99)).reachable
@@ -150,10 +159,9 @@ async def test_node_may_have_both_ipv4_and_ipv6_links(start_daemon, addresses):
             assert len(await cfg.ring_status_get()) == 3
 
 
+@pytest.mark.usefixtures("udpu")
 async def test_ring_status_request_that_would_crash_is_not_sent(start_daemon):
     """The request would crash corosync, so it is not sent."""
-    if installation.demands_encryption():
-        pytest.skip("this corosync has no udpu transport")
     if installation.version() < (3, 1, 7):
         pytest.skip("this configuration is known to crash only corosync 3.1.7 and newer")
     unnamed = RawNode(0x7F000001, options=(("ring0_addr", "127.0.0.1"),))
