@@ -33,7 +33,9 @@ from .ipc.connecting import connecting
 from .types import LinkStatus, NodeStatus, RingStatus, ShutdownFlags, ShutdownNotification, TrackFlags
 from .wire import cfg as wire
 from .wire.call import Call
+from .wire.fields import CharArray
 from .wire.header import message_id
+from .wire.parts import offset_of
 from .wire.text import encode_text
 
 SERVICE: Final = "cfg"
@@ -215,9 +217,7 @@ class Cfg(Handle[ShutdownNotification]):
         if count > wire.MAX_INTERFACES:
             text = f"expected at most {wire.MAX_INTERFACES} interfaces, got {count}"
             raise MessageError(text, field="ringstatusget response.interface_count")
-        interfaces = wire.INTERFACES.parse(response.interfaces)
-        pairs = zip(interfaces.interface_name, interfaces.interface_status, strict=True)
-        return [RingStatus(*pair) for pair in pairs][:count]
+        return _ring_statuses(response.interfaces, count)
 
     async def _ring_status_would_crash(self) -> bool:
         # corosync 3 reads a status string for each of the node's addresses. The udp and udpu transports only
@@ -366,6 +366,14 @@ class Cfg(Handle[ShutdownNotification]):
 
 def _is_local_get_response(raw: bytes) -> bool:
     return message_id(raw) == wire.LOCAL_GET_RESPONSE.id
+
+
+def _ring_statuses(interfaces: bytes, count: int) -> list[RingStatus]:
+    # corosync doesn't initialize the unused entries, so they may lack a NUL.
+    names = CharArray(wire.INTERFACE_NAME_MAX_LEN)[count].parse(interfaces)
+    start = offset_of(wire.INTERFACES, "interface_status")
+    statuses = CharArray(wire.INTERFACE_STATUS_MAX_LEN)[count].parse(interfaces[start:])
+    return [RingStatus(*pair) for pair in zip(names, statuses, strict=True)]
 
 
 def _node_addresses(response: wire.GetNodeAddrsResponse) -> list[IPAddress]:

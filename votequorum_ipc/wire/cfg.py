@@ -33,7 +33,7 @@ RINGSTATUSGET = MESSAGES.request("ringstatusget", 0)
 RINGSTATUSGET_RESPONSE = MESSAGES.response(
     "ringstatusget", 0, *padded("interface_count" / c.Int32un), "interfaces" / c.Bytes(INTERFACES.sizeof())
 )
-"""Parse `interfaces` with `INTERFACES`. Only the first `interface_count` entries are valid."""
+"""`interfaces` has the layout `INTERFACES`, but only its first `interface_count` entries are initialized."""
 
 RINGREENABLE = MESSAGES.request("ringreenable", 1)
 RINGREENABLE_RESPONSE = MESSAGES.response("ringreenable", 1)
