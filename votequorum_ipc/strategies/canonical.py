@@ -5,9 +5,27 @@ A test compares a parser's result with the generated fields, so any other value 
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 import construct as c
+
+_CONSTRUCT_KEYS: Final = ("_io", "_flagsenum")
+"""The keys that construct adds to a parsed value. A declared member may start with an underscore too."""
+
+
+class DecodedList(list[Any]):
+    """A list that also equals a tuple with the same items.
+
+    `decode` returns a list for a nested `ListOf`, but a tuple at the top level, so tests expect either.
+    """
+
+    def __eq__(self, other: object) -> bool:
+        if isinstance(other, tuple):
+            other = list(other)
+        return super().__eq__(other)
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
 
 
 def as_decoded(field: c.Construct, value: Any) -> Any:
@@ -35,9 +53,9 @@ def with_implied_flags(field: c.FlagsEnum, flags: dict[str, bool]) -> dict[str, 
 def _plain(value: Any) -> Any:
     """Convert construct's own types to built-in ones, so that a counterexample can be pasted."""
     if isinstance(value, c.Container):
-        return {str(name): _plain(item) for name, item in value.items() if not name.startswith("_")}
+        return {str(name): _plain(item) for name, item in value.items() if name not in _CONSTRUCT_KEYS}
     if isinstance(value, c.ListContainer):
-        return [_plain(item) for item in value]
+        return DecodedList(_plain(item) for item in value)
     if isinstance(value, c.EnumIntegerString):
         return str(value)
     return value

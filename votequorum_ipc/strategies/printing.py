@@ -11,6 +11,7 @@ import re
 from typing import Any, Final, SupportsBytes
 
 from ..wire import ServiceMessages
+from .canonical import DecodedList
 
 _RUN: Final = re.compile(r"(.{1,4}?)\1{15,}", re.DOTALL)
 """Matches a sequence of up to four characters that occurs at least 16 times in a row."""
@@ -112,6 +113,8 @@ def _abbreviate(value: Any) -> Any:
         return _Source(_run_length_repr(value))
     if type(value) is dict:
         return {key: _abbreviate(item) for key, item in value.items()}
+    if type(value) is DecodedList:
+        value = list(value)
     if type(value) in (tuple, list):
         items = type(value)(_abbreviate(item) for item in value)
         return items if len(items) <= _MAX_SHORT_SEQUENCE else _LongSequence(items)
