@@ -4,26 +4,13 @@ import struct
 
 import construct as c
 import pytest
-from hypothesis import Phase, given, seed, settings
 from hypothesis.vendor.pretty import pretty
 
+from tests.strategies.sampling import sample
 from votequorum_ipc import wire
-from votequorum_ipc.strategies import attacks, fuzz_settings, server_scripts, values_of
+from votequorum_ipc.strategies import attacks, server_scripts, values_of
 from votequorum_ipc.strategies.cases import Frame, Send
 from votequorum_ipc.wire.fields import BytesOf, ListOf
-
-
-def sample(strategy, count):
-    cases = []
-
-    @seed(1)
-    @settings(fuzz_settings, max_examples=count, phases=[Phase.generate], database=None)
-    @given(strategy)
-    def collect(case):
-        cases.append(case)
-
-    collect()
-    return cases
 
 
 def sent(attack_cases):

@@ -1,14 +1,15 @@
-"""Mutations must reach every item of a list, although `almost_valid` first skips repeated items."""
+"""Mutations reach every field and every item of a list, however long the lists are."""
 
 import construct as c
 import pytest
 from hypothesis import Phase, find, settings
 from hypothesis import strategies as st
 
-from votequorum_ipc.strategies import Frame, Lie, almost_valid
+from tests.strategies.sampling import sample
+from votequorum_ipc.strategies import Frame, Lie, almost_valid, valid
 from votequorum_ipc.strategies.mutations import mutation_sites
 from votequorum_ipc.wire import ServiceMessages, votequorum
-from votequorum_ipc.wire.fields import CharArray, MarName
+from votequorum_ipc.wire.fields import CharArray, MarCpgName, MarName
 
 SEARCH = settings(max_examples=5000, phases=[Phase.generate], database=None, derandomize=True, deadline=None)
 
@@ -53,3 +54,30 @@ def test_offset_after_skipped_items():
     data = layout.encode(rows=[{"a": 1}] * 9, a=2)
     *_, last = mutation_sites(layout, data, abridged=True)
     assert (last.name, last.start) == ("a", len(data) - 1)
+
+
+def test_long_list_leaves_room_for_other_fields():
+    members = ((1, 1, 0),) * 384
+    fields = {"group_name": "a", "member_list": members, "left_list": (), "joined_list": ()}
+    cases = sample(almost_valid(st.just(Frame("cpg", "confchg_callback event", fields))), 300)
+    assert sum(case.field == "group_name.tail" for case in cases) > 5
+    assert sum(case.lie is Lie.LENGTH and case.value > len(bytes(case.frame)) for case in cases) > 5
+
+
+def test_small_message_is_often_too_long():
+    cases = sample(almost_valid(valid(messages="getquorate response")), 300)
+    assert sum(len(bytes(case)) > 32 for case in cases) > 20
+
+
+@pytest.mark.parametrize(("field", "limit"), [(MarName(), 256), (MarCpgName(), 128)])
+def test_false_name_length_starts_past_limit(field, limit):
+    service = ServiceMessages("names")
+    service.request("put", 1, "name" / field)
+    cases = sample(almost_valid(st.just(Frame(service, "put request", {"name": "a"}))), 200)
+    assert min(case.value for case in cases if case.lie is Lie.TERMINATOR) == limit + 1
+
+
+def test_simplest_mutation_changes_field():
+    """A test that assumes `Lie.FIELD` needs hypothesis's first, simple examples to pass its health check."""
+    cases = sample(almost_valid(valid(messages="getinfo response")), 200)
+    assert sum(case.lie is Lie.FIELD for case in cases[:20]) >= 8

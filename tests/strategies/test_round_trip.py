@@ -6,8 +6,10 @@ import construct as c
 import pytest
 from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
+from hypothesis.vendor.pretty import pretty
 
-from votequorum_ipc.strategies import Lie, almost_valid, fields_of, register_strategy, valid
+from tests.strategies.sampling import sample
+from votequorum_ipc.strategies import Lie, almost_valid, cases, fields_of, register_strategy, valid
 from votequorum_ipc.wire import ServiceMessages
 from votequorum_ipc.wire.fields import (
     BytesOf,
@@ -60,6 +62,8 @@ TYPES = {
     "aligned greedy": c.Aligned(4, c.GreedyBytes),
     "padded greedy": c.Padded(9, c.GreedyRange(c.Int16ub)),
     "padded greedy member": c.Padded(50, c.Struct("a" / ALIASES, "b" / c.GreedyBytes)),
+    "private member": c.Aligned(8, c.Struct("_reserved" / c.Byte, "a" / MASKS, "b" / c.GreedyBytes)),
+    "private member in sequence": c.Sequence(c.Const(b"x"), c.Struct("_reserved" / c.Byte)),
     "prefixed": c.Prefixed(c.Byte, c.GreedyBytes, includelength=True),
     "swapped": c.ByteSwapped(c.Int32ub),
     "default": c.Default(ALIASES, "ok"),
@@ -127,3 +131,21 @@ def test_dependent_field_needs_layout_strategy(field, value):
         assert layout.decode(bytes(frame)) == (6, value)
 
     check()
+
+
+GROUP = c.Struct("n" / c.Byte, "members" / ListOf("n", c.Int16un, most=20))
+
+
+@pytest.mark.parametrize(
+    ("field", "key"), [(c.Struct("group" / GROUP), "group"), (c.Sequence(c.Const(b"x"), GROUP), 1)]
+)
+def test_nested_list_equals_list_and_tuple(field, key):
+    service = ServiceMessages("groups")
+    service.request("set", 1, "value" / field)
+    for frame in sample(valid(services=service), 30):
+        members = frame.fields["value"][key]["members"]
+        for container in (list, tuple):
+            assert container(members) == members == container(members)
+            assert (container(members) != members) is False
+            assert container([*members, 1]) != members
+        assert eval(pretty(frame), vars(cases) | {"groups": service}) == frame

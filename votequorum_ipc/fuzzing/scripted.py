@@ -308,7 +308,7 @@ class ScriptedServer:
 
     def _next_action(self, expected: Layout | None) -> Action:
         for index, action in enumerate(self._actions):
-            if not isinstance(action, Reply) or action.message.layout is expected:
+            if not isinstance(action, Reply) or _frame_of(action.message)._named_layout is expected:
                 return self._actions.pop(index)
         return Act.ANSWER
 
@@ -370,10 +370,13 @@ class ScriptedServer:
     def _scripted(self, message: Frame | AlmostValid | bytes, expected: Layout | None) -> Outgoing:
         if isinstance(message, bytes):
             return Outgoing(self._service, expected, message)
-        frame = message.frame if isinstance(message, AlmostValid) else message
-        return Outgoing(
-            frame.declaration or service_messages(frame.service), frame.layout, message.data, frame.fields
-        )
+        frame = _frame_of(message)
+        service = service_messages(frame.declaration or frame.service)
+        return Outgoing(service, frame._named_layout, message.data, frame.fields)
+
+
+def _frame_of(message: Frame | AlmostValid) -> Frame:
+    return message.frame if isinstance(message, AlmostValid) else message
 
 
 def _of_type(kind: Any, effects: Sequence[Any]) -> list[Any]:

@@ -21,9 +21,9 @@ from hypothesis import strategies as st
 from ..addresses import KNOWN_SERVICES
 from ..wire import Kind, Layout, ServiceMessages
 from ..wire.setup import CONNECTION_REQUEST
-from .combinators import independent, shrinkable_lists, weighted
-from .intact import CONNECTION_NUMBERS, RARELY, intact_steps
-from .messages import AlmostValid, Frame, almost_valid, arbitrary, layout_indexes, layouts, one_layout
+from .combinators import RARELY, independent, shrinkable_lists, weighted
+from .intact import CONNECTION_NUMBERS, intact_steps
+from .messages import AlmostValid, Frame, arbitrary, layout_indexes, layouts, one_layout, with_mutation
 from .messages import describe as describe
 from .mutations import Lie
 from .printing import Encoded
@@ -182,7 +182,7 @@ def _sequences(
     if damage:
         steps: st.SearchStrategy[Step] = weighted(
             (3, _sends(frames, damage=False)),
-            (3, _sends(st.one_of(frames, almost_valid(frames), resized, garbage), damage=True)),
+            (3, _sends(st.one_of(frames, with_mutation(frames), resized, garbage), damage=True)),
             (2, _corruptions()),
             (1, connects),
             (1, _handshakes([service.name for service in services])),
@@ -284,7 +284,7 @@ def _handshakes(services: list[str]) -> st.SearchStrategy[Handshake]:
         lambda size: Frame("setup", str(CONNECTION_REQUEST), {"max_msg_size": size})
     )
     data = (
-        st.one_of(almost_valid(requests), requests, arbitrary(64)).map(bytes).filter(_requests_small_buffers)
+        st.one_of(with_mutation(requests), requests, arbitrary(64)).map(bytes).filter(_requests_small_buffers)
     )
     return st.builds(Handshake, st.sampled_from(services), data, st.booleans())
 

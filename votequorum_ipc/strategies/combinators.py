@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import hashlib
+from collections.abc import Mapping
 from typing import Any, Final, TypeVar
 
-from hypothesis import HealthCheck, assume, settings
+from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 
 T = TypeVar("T")
 
-_NONCES: Final = st.binary(min_size=8, max_size=8)
+RARELY: Final = st.sampled_from([False, False, False, True])
+
+# hypothesis would read and parse the source code of a filter that is applied directly to `binary`.
+_NONCES: Final = st.builds(bytes, st.binary(min_size=8, max_size=8))
+_SALTS: Final = st.sampled_from(range(1024))
 
 
 def weighted(*choices: tuple[int, st.SearchStrategy[T]]) -> st.SearchStrategy[T]:
@@ -26,6 +32,23 @@ def weighted(*choices: tuple[int, st.SearchStrategy[T]]) -> st.SearchStrategy[T]
 @st.composite
 def _chosen(draw: st.DrawFn, indexes: st.SearchStrategy[int], strategies: list[st.SearchStrategy[T]]) -> T:
     return draw(strategies[draw(indexes)])
+
+
+def stable_choice(draw: st.DrawFn, weights: Mapping[str, int]) -> str:
+    """Choose a name by its weight. The same draw gives the same name if any of the others are removed.
+
+    This is rendezvous hashing: the draw is a salt, and the name with the lowest hash wins. The choice shrinks
+    towards the first name.
+    """
+    salt = draw(_SALTS)
+    if salt == 0:
+        return next(iter(weights))
+    tickets = []
+    for name, weight in weights.items():
+        for number in range(weight):
+            tickets.append((hashlib.sha256(f"{salt} {number} {name}".encode()).digest(), name))
+    _, winner = min(tickets)
+    return winner
 
 
 def shrinkable_lists(items: st.SearchStrategy[T], min_size: int, max_size: int) -> st.SearchStrategy[list[T]]:
@@ -46,7 +69,9 @@ def as_tuples(lists: st.SearchStrategy[list[Any]]) -> st.SearchStrategy[tuple[An
 
 
 @st.composite
-def independent(draw: st.DrawFn, cases: st.SearchStrategy[T], *, reject_repeats: bool = False) -> T:
+def independent(
+    draw: st.DrawFn, cases: st.SearchStrategy[T], *, reject_repeats: bool = False, keep_warm_up: bool = False
+) -> T:
     """Generate each case from scratch, and at full size from the start.
 
     Two habits of hypothesis pay off for cheap tests, but would waste most of the processes that we start:
@@ -57,12 +82,13 @@ def independent(draw: st.DrawFn, cases: st.SearchStrategy[T], *, reject_repeats:
       so that each of them would be our simplest case. It stops doing so when a few of them are rejected.
 
     hypothesis can still copy a case by changing only the discarded value, which repeats the case. That is
-    frequent if cases consist of few values, and `reject_repeats` prevents it.
+    frequent if cases consist of few values, and `reject_repeats` prevents it. `keep_warm_up` leaves the
+    second habit alone.
 
     If a release of hypothesis has other habits, it only takes longer to find a bug.
     """
     # The health check times the first cases, and could fail if they had their full size.
-    skips_warm_up = HealthCheck.too_slow in settings().suppress_health_check
+    skips_warm_up = not keep_warm_up and HealthCheck.too_slow in settings().suppress_health_check
     nonces: list[bytes] = []
 
     def accept(nonce: bytes) -> bool:
@@ -71,6 +97,7 @@ def independent(draw: st.DrawFn, cases: st.SearchStrategy[T], *, reject_repeats:
         return len(nonces) > 1 and not (is_warm_up and skips_warm_up)
 
     draw(_NONCES.filter(accept))
-    if reject_repeats and any(nonces[0]):
-        assume(nonces[0] != nonces[1])
+    if reject_repeats and any(nonces[0]) and nonces[0] == nonces[1]:
+        # After a failed `assume`, hypothesis computes the strategy's repr, and warns if that is large.
+        draw(st.nothing())
     return draw(cases)

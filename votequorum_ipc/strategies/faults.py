@@ -22,7 +22,8 @@ from .boundaries import integers_between, lengths
 from .c_libraries import OPAQUE_FIELDS, UNSAFE_EVENTS, cmap_values, safe_changes, trusts_lengths
 from .clusters import Happening
 from .combinators import as_tuples, shrinkable_lists, weighted
-from .messages import Frame, replacements
+from .drawn_mutations import replacements
+from .messages import Frame
 from .mutations import Lie, mutation_sites
 from .plausible import NoPlausibleValue, plausible_fields
 from .services import is_built_in
@@ -291,6 +292,5 @@ def _malformations(service: ServiceMessages, layout: Layout) -> Weighted:
     for site in mutation_sites(layout, data):
         is_restricted = not is_built_in(service) and site.name not in unrestricted
         if site.kind in (Lie.COUNT, Lie.TERMINATOR) or (site.kind is Lie.FIELD and is_restricted):
-            values = replacements(site.kind, site.size, site.format)
-            choices.append((2, _change((site.kind, site.name), values)))
+            choices.append((2, _change((site.kind, site.name), replacements(site))))
     return choices

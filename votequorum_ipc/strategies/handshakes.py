@@ -34,7 +34,7 @@ from .actions import SendEvent as SendEvent
 from .c_libraries import trusts_lengths
 from .combinators import as_tuples, independent, weighted
 from .faults import fault_lists
-from .messages import AlmostValid, Frame, almost_valid, arbitrary, frames_among, frames_of, layouts
+from .messages import AlmostValid, Frame, arbitrary, frames_among, frames_of, layouts, with_mutation
 from .mutations import Lie
 from .printing import Printed
 from .rings import control_lies, ring_cuts, ring_lies
@@ -193,7 +193,7 @@ def handshake_responses() -> st.SearchStrategy[Frame | AlmostValid | bytes]:
     """Generate responses to a connection request: refusals, random fields, mutations and arbitrary bytes."""
     responses = frames_of("setup", CONNECTION_RESPONSE)
     refusals = _refusals(st.integers(-150, 150).filter(bool))
-    return st.one_of(refusals, responses, almost_valid(responses), arbitrary(100))
+    return st.one_of(refusals, responses, with_mutation(responses), arbitrary(100))
 
 
 def _refusals(errors: st.SearchStrategy[int]) -> st.SearchStrategy[Frame]:
@@ -231,10 +231,10 @@ def _intact_actions(
     )
     choices: list[tuple[int, st.SearchStrategy[Action]]] = [(1, acts)]
     if responses is not None:
-        mutated = almost_valid(responses).filter(_keeps_length)
+        mutated = with_mutation(responses).filter(_keeps_length)
         choices.append((2, st.builds(Reply, weighted((1, responses), (2, mutated)))))
     if events is not None:
-        mutated = almost_valid(events).filter(_keeps_length)
+        mutated = with_mutation(events).filter(_keeps_length)
         choices.append((2, st.builds(SendEvent, weighted((1, events), (2, mutated)))))
     return weighted(*choices)
 
@@ -255,7 +255,7 @@ def _damaging_actions(
     def variants(frames: st.SearchStrategy[Frame] | None) -> st.SearchStrategy[Frame | AlmostValid | bytes]:
         if frames is None:
             return garbage
-        return st.one_of(frames, almost_valid(frames), garbage)
+        return st.one_of(frames, with_mutation(frames), garbage)
 
     overwrites = ring_lies() if transport == "shm" else control_lies()
     return weighted(

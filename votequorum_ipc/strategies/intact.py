@@ -7,14 +7,13 @@ from typing import Final
 
 from hypothesis import strategies as st
 
-from .combinators import shrinkable_lists, weighted
+from .combinators import RARELY, shrinkable_lists, weighted
 from .messages import describe
 from .printing import Encoded
 from .requests import Request
 from .steps import Connect, Send, Step
 
 CONNECTION_NUMBERS: Final = st.sampled_from([0, 0, 0, 1])
-RARELY: Final = st.sampled_from([False, False, False, True])
 
 # Starting the server costs as much as dozens of requests, so an attack should have that many.
 _MIN_MOVES: Final = 20

@@ -7,27 +7,25 @@ shrunk counterexample shows what caused the failure:
 
 from __future__ import annotations
 
-import functools
-import itertools
-import struct
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import construct as c
 from hypothesis import strategies as st
 
 from ..wire import SERVICES, Kind, Layout, ServiceMessages, message_id, service_messages
-from ..wire.fields import MarName
 from ..wire.header_names import PREFIX
 from ..wire.layout import REQUEST_HEADER
-from ..wire.parts import pieces
-from .boundaries import integers_between, lengths
-from .constructs import CACHE_SIZE
-from .mutations import Lie, Site, mutation_sites, tail_sites
+from .combinators import independent
+from .conforming import ERROR_LAYOUTS, conforming_fields
+from .drawn_mutations import draw_mutation
+from .mutations import Lie, Site, mutation_sites
 from .printing import Printed
 from .services import Service, Services, is_built_in, resolve_services, select_names
-from .values import MAX_ITEMS, RANGES, fields_of, fields_with, integers, named_fields
+from .values import MAX_ITEMS, fields_of, fields_with, is_registered, named_fields
+
+T = TypeVar("T")
 
 MESSAGES: Final = {
     (service, str(layout)): layout for service, layouts in SERVICES.items() for layout in layouts
@@ -35,21 +33,6 @@ MESSAGES: Final = {
 """corosync's messages, keyed by pairs such as `("votequorum", "getinfo request")`."""
 
 _HEADER: Final = c.Struct(*REQUEST_HEADER)
-
-_MAX_EDGES: Final = 32
-
-_MUTATION_WEIGHTS: Final = {Lie.COUNT: 5, Lie.TERMINATOR: 5, Lie.LENGTH: 3, Lie.PADDING: 4}
-"""The relative weight of each kind of mutation. The default is 1.
-
-We mutate counts, terminators and lengths more often, because C programs often fail to check them. A message
-has many places with padding, and a parser may get only one of them wrong.
-"""
-
-_TAIL_WEIGHT: Final = 4
-"""The weight of a string's tail, relative to other padding."""
-
-_OLD_DATA: Final = st.binary(min_size=1, max_size=8) | st.sampled_from([b"a", b"a\0", b"\xff"])
-"""The patterns that fill a string's tail."""
 
 
 @dataclass(frozen=True)
@@ -85,6 +68,15 @@ class Frame(Printed):
     @property
     def layout(self) -> Layout:
         """The declaration of this message."""
+        layout = self._named_layout
+        error_layout = ERROR_LAYOUTS.get(layout)
+        if error_layout is not None and self.fields.keys() == set(error_layout.fields):
+            return error_layout
+        return layout
+
+    @property
+    def _named_layout(self) -> Layout:
+        """The layout that `message` names, even if this frame is the shorter error response."""
         service = service_messages(self.service) if self.declaration is None else self.declaration
         for layout in service.layouts:
             if str(layout) == self.message:
@@ -155,7 +147,7 @@ def mutated(data: bytes, sites: Iterable[Site], lie: Lie, field: str, value: int
         # These two lies only apply to the header, so accept "id" for "header_id", and likewise for "size".
         is_header_site = lie in (Lie.ID, Lie.SIZE) and site.name == PREFIX + field
         if site.kind is lie and (site.name == field or is_header_site):
-            return data[: site.start] + _pack(site, value)[: site.size] + data[site.start + site.size :]
+            return data[: site.start] + site.pack(value)[: site.size] + data[site.start + site.size :]
     raise ValueError(f"{lie} does not apply to the field {field!r}")
 
 
@@ -190,30 +182,37 @@ def valid(
     services: Services | None = None,
     kinds: Collection[Kind] | None = None,
     messages: Collection[str] | None = None,
+    conforming: bool = False,
 ) -> st.SearchStrategy[Frame]:
-    """Generate valid messages.
+    """Generate valid messages. By default, a field can have any value that its type can hold.
 
     Args:
         services: Names of corosync's services, or `wire.ServiceMessages` objects. By default, all of
             corosync's services and the connection handshake.
         kinds: Which kinds of message to generate, such as `[Kind.REQUEST]`. By default, all kinds.
         messages: Only generate messages with these names, such as "getinfo response".
+        conforming: Only generate messages that the specification allows, for a parser that interprets the
+            values. This doesn't affect declared services, or a layout with a registered strategy.
 
     Raises:
         ValueError: If a name is unknown, or no message matches.
         TypeError: If no strategy can be derived for a field; see `register_strategy`.
     """
-    return frames_among(layouts(services=services, kinds=kinds, messages=messages))
+    return frames_among(layouts(services=services, kinds=kinds, messages=messages), conforming=conforming)
 
 
 def frames_among(
-    pairs: list[tuple[ServiceMessages, Layout]], max_items: int = MAX_ITEMS
+    pairs: list[tuple[ServiceMessages, Layout]], max_items: int = MAX_ITEMS, *, conforming: bool = False
 ) -> st.SearchStrategy[Frame]:
     """Generate valid messages for any of these layouts."""
     # Build every strategy now, so that an unsupported field is reported before the test runs.
     strategies = {}
     for service, layout in pairs:
-        strategies[layout] = as_frames(service, layout, fields_with(layout, {}, max_items))
+        if conforming and is_built_in(service) and not is_registered(layout):
+            fields = conforming_fields(layout)
+        else:
+            fields = fields_with(layout, {}, max_items)
+        strategies[layout] = as_frames(service, layout, fields)
     return one_layout(pairs).flatmap(lambda pair: strategies[pair[1]])
 
 
@@ -263,51 +262,20 @@ def almost_valid(frame: st.SearchStrategy[Frame] | Services | None = None) -> st
     """
     if not isinstance(frame, st.SearchStrategy):
         frame = valid(services=frame)
-    return _almost_valid(frame)
+    return _without_near_copies(with_mutation(frame))
+
+
+def _without_near_copies(messages: st.SearchStrategy[T]) -> st.SearchStrategy[T]:
+    # hypothesis's near-copies of an example almost always repeat its mutation. A test that assumes
+    # `Lie.FIELD` only passes the health check for filters thanks to the simple examples of the warm-up.
+    return independent(messages, reject_repeats=True, keep_warm_up=True)
 
 
 @st.composite
-def _almost_valid(draw: st.DrawFn, frames: st.SearchStrategy[Frame]) -> AlmostValid:
+def with_mutation(draw: st.DrawFn, frames: st.SearchStrategy[Frame]) -> AlmostValid:
+    """Like `almost_valid`, for messages that are part of a larger case."""
     frame = draw(frames)
-    data = frame.data
-    sites: dict[Lie, list[Site]] = {Lie.LENGTH: []}
-    for site in mutation_sites(frame.layout, data, abridged=True):
-        sites.setdefault(site.kind, []).append(site)
-
-    # Choose the kind of mutation first, and then the place to apply it. Most fields are plain integers, so if
-    # we chose the place first, we would rarely mutate a count, a terminator or padding.
-    kinds = [kind for kind in Lie if kind in sites]
-    for kind, weight in _MUTATION_WEIGHTS.items():
-        if kind in sites:
-            kinds += [kind] * (weight - 1)
-    kind = draw(st.sampled_from(kinds))
-
-    if kind is Lie.LENGTH:
-        length = draw(st.sampled_from(_wrong_lengths(frame.layout, data)))
-        if length == len(data):
-            length += 1
-        return AlmostValid(frame, kind, "length", length)
-    site = draw(st.sampled_from(_candidates(frame.layout, data, kind, sites[kind])))
-    original = data[site.start : site.start + site.size]
-    value = draw(_OLD_DATA if site.is_tail else replacements(kind, site.size, site.format))
-    if kind is Lie.COUNT and site.format and draw(st.booleans()):
-        # A count that is only somewhat too large passes a check against the limit.
-        [count] = struct.unpack(site.format, original)
-        value = min(count + 1 + draw(lengths(MAX_ITEMS)), RANGES[site.format[-1]][1])
-    if _pack(site, value) == original:
-        value = _different(value)
-    return AlmostValid(frame, kind, site.name, value)
-
-
-def _candidates(layout: Layout, data: bytes, kind: Lie, abridged: list[Site]) -> list[Site]:
-    """Return all sites of one kind, given the abridged ones. A site is repeated according to its weight."""
-    sites = abridged
-    if any(site.is_abridged for site in abridged):
-        # Visiting every item of a long list is slow, so we only do that if an item can be chosen.
-        sites = [site for site in mutation_sites(layout, data) if site.kind is kind and not site.is_tail]
-    if kind is Lie.PADDING:
-        return sites + list(tail_sites(layout, data)) * _TAIL_WEIGHT
-    return sites
+    return AlmostValid(frame, *draw_mutation(draw, frame.layout, frame.data))
 
 
 def arbitrary(max_size: int = 400, *, services: Services | None = None) -> st.SearchStrategy[bytes]:
@@ -343,45 +311,8 @@ def frames(
     Call `bytes()` on a generated value to encode it. The arguments are the same as in `valid`.
     """
     valid_frames = valid(services=services, kinds=kinds, messages=messages)
-    return st.one_of(valid_frames, almost_valid(valid_frames), arbitrary(services=services))
-
-
-@functools.lru_cache(CACHE_SIZE)
-def replacements(kind: Lie, size: int, integer_format: str) -> st.SearchStrategy[Any]:
-    """Generate new values for a mutation site."""
-    if kind is Lie.TERMINATOR and integer_format:
-        # The length field of a `mar_name_t`.
-        _, maximum = RANGES[integer_format[-1]]
-        return integers_between(MarName.LENGTH + 1, maximum)
-    if kind is Lie.TERMINATOR:
-        return st.integers(1, 255).map(lambda byte: bytes([byte]) * size)
-    if integer_format:
-        return integers(integer_format[-1])
-    # Include the value with all bits set, which is a NaN if the field is a float.
-    return st.binary(min_size=size, max_size=size) | st.just(b"\xff" * size)
-
-
-def _wrong_lengths(layout: Layout, data: bytes) -> list[int]:
-    """Return the lengths to truncate or extend a message to. Those near the edge of a field come up often."""
-    edges = {len(data)}
-    for piece in itertools.islice(pieces(layout.construct, data), _MAX_EDGES):
-        edges.add(piece.start)
-    near_edges = [max(edge + offset, 0) for edge in edges for offset in (-1, 0, 1, 8)]
-    spread = range(0, len(data) + 65, len(data) // len(near_edges) + 1)
-    return sorted([*near_edges, *spread])
-
-
-def _different(value: int | bytes) -> int | bytes:
-    # This is cheaper than a filter, which would be a new strategy for every message.
-    if isinstance(value, bytes):
-        return bytes([value[0] ^ 1]) + value[1:]
-    return value ^ 1
-
-
-def _pack(site: Site, value: int | bytes) -> bytes:
-    if isinstance(value, bytes):
-        return (value * site.size)[: site.size] if site.is_tail else value
-    return struct.pack(site.format, value)
+    mixed = st.one_of(valid_frames, with_mutation(valid_frames), arbitrary(services=services))
+    return _without_near_copies(mixed)
 
 
 def _header(id_: int, size: int) -> bytes:

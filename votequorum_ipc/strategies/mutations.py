@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import enum
+import struct
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
@@ -61,6 +62,14 @@ class Site(NamedTuple):
     """Whether the site is in or just after an abridged list, so that it stands for other sites."""
     is_tail: bool = False
     """Whether this is the unused end of a string's buffer. Its new value is repeated to fill the site."""
+    capacity: int = 0
+    """If this is the length field of a `MarName`, the size of the name's buffer."""
+
+    def pack(self, value: int | bytes) -> bytes:
+        """Encode a new value for this site."""
+        if isinstance(value, bytes):
+            return (value * self.size)[: self.size] if self.is_tail else value
+        return struct.pack(self.format, value)
 
 
 def mutation_sites(layout: Layout, data: bytes, *, abridged: bool = False) -> Iterator[Site]:
@@ -92,8 +101,8 @@ def tail_sites(layout: Layout, data: bytes) -> Iterator[Site]:
 
 def _sites_of(piece: Piece, header: HeaderNames, *, is_count: bool) -> Iterator[Site]:
     field = piece.field
-    if piece.is_name_length:
-        yield Site(piece.name, Lie.TERMINATOR, piece.start, piece.size, field.fmtstr)
+    if piece.capacity:
+        yield Site(piece.name, Lie.TERMINATOR, piece.start, piece.size, field.fmtstr, capacity=piece.capacity)
     elif prefix := _length_prefix(field):
         yield Site(piece.name, Lie.COUNT, piece.start, prefix.length, prefix.fmtstr)
     elif isinstance(field, _STRINGS):

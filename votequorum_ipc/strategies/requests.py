@@ -22,7 +22,7 @@ from ..wire.parts import pieces
 from .boundaries import lengths
 from .c_libraries import cmap_values
 from .combinators import weighted
-from .messages import AlmostValid, Frame, almost_valid, as_frames, frames_of
+from .messages import AlmostValid, Frame, as_frames, frames_of, with_mutation
 from .mutations import Lie
 from .plausible import VARIANTS, NoPlausibleValue, plausible_fields, plausible_value
 from .values import (
@@ -101,7 +101,7 @@ def requests_of(service: ServiceMessages, layout: Layout) -> st.SearchStrategy[R
         # The request has no fields, or the user has supplied a strategy for all of them together.
         if known:
             arbitrary |= as_frames(service, layout, fields_with(layout, known))
-        return st.builds(Request, weighted((4, arbitrary), (1, almost_valid(arbitrary))))
+        return st.builds(Request, weighted((4, arbitrary), (1, with_mutation(arbitrary))))
 
     declared = named_fields(layout)
     ordinary = {name: _ordinary(declared[name], values) for name, values in extreme.items()}
@@ -123,7 +123,7 @@ def requests_of(service: ServiceMessages, layout: Layout) -> st.SearchStrategy[R
         inherited = tuple(name for name in names if name != changed)
         reuse = tuple(name for name in handles if name != changed)
         messages: list[tuple[int, st.SearchStrategy[Frame | AlmostValid]]]
-        messages = [(5, frames), (2, almost_valid(frames))]
+        messages = [(5, frames), (2, with_mutation(frames))]
         if changed is not None and not isinstance(declared[changed], c.FormatField):
             messages.append((2, _truncated(frames, changed)))
         return _requests(weighted(*messages), _sometimes(inherited, 1), _sometimes(reuse, 2))
@@ -131,7 +131,7 @@ def requests_of(service: ServiceMessages, layout: Layout) -> st.SearchStrategy[R
     return weighted(
         (10, requests(None)),
         (8, weighted(*[(_structure(declared[name]), requests(name)) for name in extreme])),
-        (1, st.builds(Request, arbitrary | almost_valid(arbitrary))),
+        (1, st.builds(Request, arbitrary | with_mutation(arbitrary))),
     )
 
 

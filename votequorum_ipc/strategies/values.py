@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import itertools
 import warnings
 from collections.abc import Callable, Mapping
 from typing import Any, Final
@@ -18,9 +19,20 @@ from hypothesis import strategies as st
 from hypothesis.errors import HypothesisSideeffectWarning
 
 from ..wire import Layout
-from ..wire.fields import CharArray, CountedField, CountOf, ListOf, MarName, Tupled, fixed_size, unnamed
+from ..wire.fields import (
+    CharArray,
+    CountedField,
+    CountOf,
+    ListOf,
+    MarCpgName,
+    MarName,
+    Tupled,
+    fixed_size,
+    unnamed,
+)
 from .boundaries import integers_between, lengths
-from .canonical import as_decoded, canonical_names, with_implied_flags
+from .canonical import DecodedList, as_decoded, canonical_names, with_implied_flags
+from .combinators import RARELY
 from .combinators import weighted as weighted
 from .constructs import (
     CACHE_SIZE,
@@ -53,6 +65,12 @@ _MAX_FIELD_BYTES: Final = (1 << 16) + 1
 """The maximum size of a field, even if it declares a larger limit."""
 
 _MAX_PATTERN: Final = 4
+
+_REPETITIONS: Final = st.sampled_from(list(itertools.product(range(_MAX_PATTERN, 0, -1), [0, 1, 1])))
+"""How many items a long list repeats, and by how much it increments them.
+
+A program that merges duplicates only fills its table if the items differ.
+"""
 
 _MAX_ADAPTER_ROUNDS: Final = 3
 
@@ -290,6 +308,8 @@ def _strings(field: c.Construct) -> st.SearchStrategy[Any] | None:
     match field:
         case CharArray():
             return texts(field.length - 1)
+        case MarCpgName():
+            return _group_names(field.LONGEST)
         case MarName():
             return texts(field.LONGEST)
         case c.StringEncoded(subcon=c.FixedSized(length=int(length))):
@@ -332,7 +352,7 @@ def _nested_structs(field: c.Struct, path: str, max_items: int) -> st.SearchStra
     # `decode` only returns a tuple for a `ListOf` at the top level of a message.
     lists = [name for name, member in named.items() if isinstance(unnamed(member), ListOf)]
     if lists:
-        return structs.map(lambda values: values | {name: list(values[name]) for name in lists})
+        return structs.map(lambda values: values | {name: DecodedList(values[name]) for name in lists})
     return structs
 
 
@@ -498,13 +518,16 @@ def _lists(
     container: Callable[[list[Any]], Any],
 ) -> Any:
     size = draw(sizes)
+    # All lists start with the same draws, even empty ones. Otherwise, shrinking would shift the later draws.
+    period, step = draw(_REPETITIONS)
+    first = [draw(items)]
+    while len(first) < min(size, _MAX_PATTERN):
+        first.append(draw(items))
     if size <= _MAX_PATTERN:
-        return container([draw(items) for _ in range(size)])
-    pattern = draw(st.lists(items, min_size=1, max_size=_MAX_PATTERN))
-    # A program that merges duplicates only fills its table if the items differ.
-    step = draw(st.sampled_from([0, 1, 1]))
+        return container(first[:size])
     vary = numbering(item)
-    return container([vary(pattern[index % len(pattern)], index * step) for index in range(size)])
+    repeats = [vary(first[index % period], index * step) for index in range(period, size)]
+    return container(first[:period] + repeats)
 
 
 @st.composite
@@ -512,10 +535,19 @@ def _byte_strings(
     draw: st.DrawFn, sizes: st.SearchStrategy[int], patterns: st.SearchStrategy[bytes]
 ) -> bytes:
     size = draw(sizes)
-    if size == 0:
-        return b""
+    # Draw a pattern even for an empty string, so that shrinking to one doesn't shift the later draws.
     pattern = draw(patterns)
     return (pattern * (size // len(pattern) + 1))[:size]
+
+
+@st.composite
+def _group_names(draw: st.DrawFn, max_bytes: int) -> str:
+    """Generate cpg group names. Many C programs count the NUL, which makes it part of the name."""
+    name = draw(texts(max_bytes))
+    if draw(RARELY):
+        raw = name.encode("utf-8", "surrogateescape")[: max_bytes - 1]
+        return raw.decode("utf-8", "surrogateescape") + "\0"
+    return name
 
 
 def _prepared(strategy: st.SearchStrategy[Any]) -> st.SearchStrategy[Any]:

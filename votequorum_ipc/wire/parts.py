@@ -196,8 +196,8 @@ class Piece(NamedTuple):
     """The number of significant bytes. This excludes padding and the bytes after the end of a string."""
     field: c.Construct
     """The type of the field."""
-    is_name_length: bool = False
-    """Whether this is the `length` member of a `MarName`."""
+    capacity: int = 0
+    """If this is the `length` member of a `MarName`, the size of the name's buffer."""
     is_abridged: bool = False
     """Whether the field belongs to a list whose later items were skipped."""
 
@@ -243,7 +243,7 @@ def _expand(piece: Piece, stream: io.BytesIO, context: Context, abridged: bool) 
     field = piece.field
     if isinstance(field, MarName):
         length, padding, text = _struct_pieces(field.subcon, stream, context, f"{piece.name}.", abridged)
-        yield length._replace(is_name_length=True)
+        yield length._replace(capacity=field.LENGTH)
         yield padding
         yield text._replace(
             name=piece.name, value=piece.value, used=_encoded_length(piece.value), field=field

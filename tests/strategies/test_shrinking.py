@@ -1,0 +1,94 @@
+"""A failing message shrinks to the fewest list items and bytes that show the failure."""
+
+import statistics
+
+import construct as c
+import pytest
+
+from tests.strategies.sampling import counterexample
+from votequorum_ipc.strategies import AlmostValid, Lie, almost_valid, frames, valid
+from votequorum_ipc.wire import ServiceMessages
+from votequorum_ipc.wire.fields import CharArray
+
+NODES = {"services": "quorum", "messages": "v1_nodelist_notification event"}
+TABLE = {"services": "votequorum", "messages": "quorum_notification event"}
+PAYLOAD = {"services": "cpg", "messages": "deliver_callback event"}
+
+SHOP = ServiceMessages("shop")
+SHOP.request(
+    "order",
+    1,
+    "lines" / c.PrefixedArray(c.Byte, c.Int16un),
+    "count" / c.Byte,
+    "notes" / c.Array(c.this.count, c.Struct("kind" / c.Byte, "text" / CharArray(4))),
+    "total" / c.Int32un,
+)
+
+
+def size(value):
+    """Count the list items, characters and bytes in a message's fields."""
+    if isinstance(value, dict):
+        return sum(map(size, value.values()))
+    if isinstance(value, str | bytes):
+        return len(value)
+    if type(value) in (list, tuple):
+        return len(value) + sum(map(size, value))
+    return 0
+
+
+def usual_size(strategy, fails):
+    """Return the median size of the counterexamples of three seeds. A shrinker can get stuck now and then."""
+    cases = [counterexample(strategy, fails, number) for number in range(3)]
+    return statistics.median(size(getattr(case, "frame", case).fields) for case in cases)
+
+
+def ends_in_joined_list(case):
+    start = 60 + 4 * len(case.frame.fields["member_list"])
+    return start < case.value < start + 4 * len(case.frame.fields["joined_list"])
+
+
+MUTATIONS = {
+    "item": (TABLE, Lie.FIELD, lambda case: case.field.startswith("node_list"), 1),
+    "small size": (NODES, Lie.SIZE, lambda case: 64 <= case.value < len(bytes(case)), 1),
+    "cut payload": (PAYLOAD, Lie.LENGTH, lambda case: 184 < case.value < len(bytes(case.frame)), 2),
+    "cut second list": (NODES, Lie.LENGTH, ends_in_joined_list, 1),
+    "extra bytes": (NODES, Lie.LENGTH, lambda case: case.value > len(bytes(case.frame)), 0),
+    "small count": (TABLE, Lie.COUNT, lambda case: case.value < len(case.frame.fields["node_list"]), 1),
+    "negative id": (NODES, Lie.ID, lambda case: case.value < 0, 0),
+    "long name": (PAYLOAD, Lie.TERMINATOR, lambda case: True, 0),
+    "padding after lists": (NODES, Lie.PADDING, lambda case: case.field == "left_list", 0),
+    "declared item": ({"services": SHOP}, Lie.TERMINATOR, lambda case: True, 1),
+    "declared last field": ({"services": SHOP}, Lie.FIELD, lambda case: case.field == "total", 0),
+}
+"""The messages, the kind of mutation, a further condition, and the size of the smallest counterexample."""
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("name", MUTATIONS)
+def test_mutation_shrinks(name):
+    selection, lie, condition, smallest = MUTATIONS[name]
+    cases = almost_valid(valid(**selection))
+    assert usual_size(cases, lambda case: case.lie is lie and condition(case)) <= smallest + 1
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("name", ["item", "cut second list", "small count"])
+def test_conforming_mutation_shrinks(name):
+    selection, lie, condition, smallest = MUTATIONS[name]
+    cases = almost_valid(valid(**selection, conforming=True))
+    # A node that joins is also a member, so the smallest message can have one more item.
+    assert usual_size(cases, lambda case: case.lie is lie and condition(case)) <= smallest + 2
+
+
+@pytest.mark.parametrize("conforming", [False, True])
+def test_long_list_shrinks_to_short(conforming):
+    messages = valid(**NODES, conforming=conforming)
+    assert usual_size(messages, lambda frame: len(frame.fields["left_list"]) >= 2) == 2
+
+
+def test_any_input_shrinks():
+    def is_cut(case):
+        is_length = isinstance(case, AlmostValid) and case.lie is Lie.LENGTH
+        return is_length and 184 <= case.value < len(bytes(case.frame))
+
+    assert usual_size(frames(**PAYLOAD), is_cut) == 1
