@@ -8,7 +8,9 @@ from hypothesis import Phase, seed, settings
 
 from harness.host import ROOT
 from harness.markdown import code_blocks
-from votequorum_ipc.strategies import cases, fuzz_settings
+from tests.strategies.sampling import sample
+from votequorum_ipc import MessageError
+from votequorum_ipc.strategies import almost_valid, cases, fuzz_settings, valid
 
 PAGE = (ROOT / "docs" / "howto" / "fuzz-your-own.md").read_text()
 SECTION = PAGE.partition("## A parser\n")[2].partition("\n## ")[0]
@@ -44,7 +46,26 @@ def test_well_formed_messages_pass(name):
     seed(0)(load(PROGRAM)[name])()
 
 
-@pytest.mark.parametrize("name", ["test_malformed_message", "test_any_input"])
+def test_lenient_parser_fails_last_test():
+    check = "    if len(data) < 48 + 4 * count: raise ParseError\n"
+    lenient = PROGRAM.replace("    view_list =", check + "    view_list =")
+    with pytest.raises(pytest.fail.Exception, match="DID NOT RAISE"):
+        seed(0)(load(lenient)["test_inconsistent_message_is_rejected"])()
+
+
+@pytest.mark.extended
+def test_decode_is_strict():
+    names = load(PROGRAM)
+    names["ParseError"] = MessageError
+    test = names["test_inconsistent_message_is_rejected"].hypothesis.inner_test
+    for case in sample(almost_valid(valid(conforming=True)), 500):
+        names["parse"] = case.layout.decode
+        test(case)
+
+
+@pytest.mark.parametrize(
+    "name", ["test_malformed_message", "test_any_input", "test_inconsistent_message_is_rejected"]
+)
 def test_fixed_parser_passes(name):
     condition = re.search(r"raise `ParseError` if `(.*?)`", SECTION)[1]
     fixed = PROGRAM.replace("    view_list =", f"    if {condition}: raise ParseError\n    view_list =")

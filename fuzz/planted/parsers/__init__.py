@@ -12,6 +12,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+import pytest
+
 from harness.markdown import code_blocks
 
 from . import parser
@@ -92,6 +94,8 @@ def load_recipe(service: str, bug: str) -> dict[str, Any]:
     [source] = [block for block in code_blocks(_PAGE.read_text(), "python") if "def parse(" in block]
     for name, value in [("SERVICES", [service]), ("MESSAGES", MESSAGES[service])]:
         source = re.sub(f"(?m)^{name} = .*", f"{name} = {value!r}", source)
+    # The guide advises this for a parser that passes values through.
+    source = source.replace(", conforming=True", "")
     recipe: dict[str, Any] = {}
     exec(source, recipe)
     recipe["parse"] = functools.partial(parser.parse, service, bug)
@@ -102,7 +106,7 @@ def load_recipe(service: str, bug: str) -> dict[str, Any]:
     def check_parser(case: Case) -> None:
         try:
             bodies[case.test](case.message)
-        except Exception as error:
+        except (Exception, pytest.fail.Exception) as error:
             raise AssertionError(f"{case.test} raised {error!r}") from error
 
     def forwarder(test: str) -> Callable[[object], None]:

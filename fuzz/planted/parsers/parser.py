@@ -138,7 +138,9 @@ def _notification(reader: Reader) -> Fields:
     quorate, ring_seq, count = reader.unpack("i4xQI")
     if reader.bug == "count-from-size":
         count = (len(reader.data) - reader.offset) // 4
-    return {"quorate": quorate, "ring_seq": ring_seq, "view_list": reader.node_ids(count)}
+    view_list = reader.node_ids(count)
+    reader.take(4)
+    return {"quorate": quorate, "ring_seq": ring_seq, "view_list": view_list}
 
 
 def _v1_nodelist(reader: Reader) -> Fields:
@@ -146,12 +148,14 @@ def _v1_nodelist(reader: Reader) -> Fields:
     members, joined, left = reader.unpack("I4xI4xI")
     if reader.bug == "shared-limit" and members + joined + left > MAX_NODES:
         raise ParseError("too many nodes")
-    return {
+    fields = {
         "ring_id": ring_id,
         "member_list": reader.node_ids(members),
         "joined_list": reader.node_ids(joined),
         "left_list": reader.node_ids(left),
     }
+    reader.take(4)
+    return fields
 
 
 def _getinfo(reader: Reader) -> Fields:
@@ -166,12 +170,14 @@ def _getinfo(reader: Reader) -> Fields:
         "flags",
         "qdevice_votes",
     ]
-    fields = dict(zip(names, reader.unpack("9I"), strict=True))
+    fields: Fields = dict(zip(names, reader.unpack("9I"), strict=True))
     if reader.bug == "unknown-state":
         NODE_STATES[fields["state"]]
     if reader.bug == "masked-flags":
         fields["flags"] &= 0xFF
-    return fields | {"qdevice_name": reader.device_name()}
+    fields["qdevice_name"] = reader.device_name()
+    reader.take(5)
+    return fields
 
 
 def _quorum_notification(reader: Reader) -> Fields:
@@ -249,6 +255,9 @@ def parse(service: str, bug: str, data: bytes) -> Fields:
     if id_ not in BODIES[service] and bug != "unknown-id":
         raise ParseError(f"unknown id {id_}")
     body = BODIES[service][id_]
+    fields = body(reader)
+    if reader.offset != len(data):
+        raise ParseError("extra bytes")
     if body is _deliver:
-        return body(reader)  # corosync leaves this event's `error` uninitialized.
-    return {"error": error} | body(reader)
+        return fields  # corosync leaves this event's `error` uninitialized.
+    return {"error": error} | fields
