@@ -1,10 +1,10 @@
 """Client for the cpg service: closed process groups with totally ordered multicast.
 
-docs/reference/c-api.md maps libcpg's functions to the methods. As in corosync, a handle can join only one
-group, and only once. Messages and membership changes are delivered as events, and all members in a partition
-see them in the same order. The sender learns a message's position in that order when the message is delivered
-back to it, not when `mcast` returns. corosync can drop a message without telling its sender; `_echoes`
-explains how we detect that.
+docs/reference/c-api.md maps libcpg's functions to the methods. As in corosync 3.0.3 and later, a handle can
+join only one group, and only once. Messages and membership changes are delivered as events, and all members
+in a partition see them in the same order. The sender learns a message's position in that order when the
+message is delivered back to it, not when `mcast` returns. corosync can drop a message without telling its
+sender; `_echoes` explains how we detect that.
 
 A message that does not fit in one request is sent in fragments, and is delivered completely or not at all. If
 the group changes between two fragments, corosync rejects the next one and the sender starts over. Receivers

@@ -124,7 +124,8 @@ class Votequorum(Handle[VotequorumEvent]):
         Args:
             quorum_notify: Called when quorum is gained or lost, and after each membership change.
             nodelist_notify: Called when a new membership is formed.
-            expectedvotes_notify: Called when the expected votes change.
+            expectedvotes_notify: Called when the expected votes are set, or are raised to match the votes.
+                See `ExpectedVotesNotification` for the changes that corosync doesn't report.
             extra_info_notify: Called when a quorum device changes its extra info.
             address: Where to connect. The default is the local corosync; see `votequorum_ipc.ipc.connect`.
             server_uids: The users that the server may run as; see `votequorum_ipc.ipc.connect`.
@@ -165,7 +166,7 @@ class Votequorum(Handle[VotequorumEvent]):
         Args:
             nodeids: The nodes to query.
             context: If given, the batch also includes a `trackstart` request with this context and
-                `TrackFlags.CURRENT`, which makes corosync send its current state as two events. We send this
+                `TrackFlags.CURRENT`, which makes corosync send its current state as events. We send this
                 request right after the first `getinfo` request.
 
         Returns:
@@ -186,6 +187,11 @@ class Votequorum(Handle[VotequorumEvent]):
     async def setexpected(self, expected_votes: int) -> None:
         """Set the cluster's expected votes (votequorum_setexpected(3)).
 
+        With a quorum device, the value in effect can be higher. corosync immediately raises it to the votes
+        of all members plus the device's, even if the device isn't voting. The partition can therefore stay
+        without quorum until the device votes. `getinfo` reports the value in effect once corosync has
+        delivered the change, which can be after this call returns.
+
         Raises:
             InvalidParam: The value is lower than the number of votes currently present, or it would make the
                 cluster lose quorum.
@@ -195,9 +201,16 @@ class Votequorum(Handle[VotequorumEvent]):
     async def setvotes(self, nodeid: int, votes: int) -> None:
         """Set how many votes a node has (votequorum_setvotes(3)).
 
+        Args:
+            nodeid: The node to change. **Unlike in `getinfo`, 0 is not the local node**, but the quorum
+                device on every member. corosync accepts 0 even if there is no device, and the higher
+                expected votes can then end quorum on all members until the configuration is reloaded.
+            votes: The new number of votes.
+
         Raises:
             NameNotFound: The node is unknown.
-            InvalidParam: The partition would not be quorate afterwards.
+            InvalidParam: The partition would have too few votes for quorum. Also raised if the quorum would
+                be below half of the total votes, which happens with `two_node` and a total of 4 or more.
         """
         await self._call(Call(wire.SETVOTES, wire.STATUS_RESPONSE, nodeid=nodeid, votes=votes))
 
@@ -207,7 +220,7 @@ class Votequorum(Handle[VotequorumEvent]):
         Args:
             context: A uint64 that is passed back in each event.
             flags: With CURRENT or CHANGES, the daemon first sends the current state: a node list, then a
-                quorum notification.
+                quorum notification. After corosync 3.1.10, the extra info of each device follows.
 
         Raises:
             Exist: Tracking is already enabled on this handle. With CURRENT or CHANGES, the daemon still
@@ -324,7 +337,10 @@ class Votequorum(Handle[VotequorumEvent]):
     async def qdevice_master_wins(self, name: str, allow: bool) -> None:
         """Set whether the device's vote is enough for quorum (votequorum_qdevice_master_wins(3)).
 
-        If `allow` is true, the partition that the device votes for is quorate even if it has too few votes.
+        If `allow` is true, this node is quorate even with too few votes, as long as the device votes on any
+        member that has this setting. This node's own device may vote no. The setting has no effect while
+        `wait_for_all` makes the node wait.
+
         Raises `NotExist`, `InvalidParam` and `Access` in the same cases as `qdevice_poll`.
         """
         await self._call(

@@ -136,6 +136,9 @@ WRITES: Scenario = [
     lambda s: s.set_raw("example.raw", ValueType.STRING, b"text\0more"),
     lambda s: s.set_raw("example.raw", 13, b"1"),
     lambda s: s.cmap.get_or_none("example.raw"),
+    # An empty string, as libcmap sends it.
+    lambda s: s.set_raw("example.raw", ValueType.STRING, b""),
+    lambda s: s.cmap.get("example.raw"),
     # Names.
     lambda s: s.cmap.set("with blanks", "x"),
     lambda s: s.cmap.set("ab", "x"),

@@ -264,6 +264,17 @@ def test_disconnect_request_closes_connection(shm_daemon: Daemon) -> None:
         assert bare.request.ref_count == 0
 
 
+def test_empty_message_blocks_shm_connection(shm_daemon: Daemon) -> None:
+    with RawConnection(shm_daemon) as bare, RawConnection(shm_daemon) as other:
+        bare.send(b"")
+        bare.send(GETINFO)
+        eventually(lambda: bare.request.queued() == 0, otherwise="the daemon tries to read both messages")
+        other.send(GETINFO)
+        other.answer()  # The daemon has only one thread, so it has finished with the first connection.
+        assert bare.response.read() is None
+        assert not bare.ended()
+
+
 # --- sockets ---
 
 

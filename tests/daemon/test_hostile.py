@@ -25,14 +25,14 @@ from hypothesis import strategies as st
 
 from harness.waiting import DEADLINE, eventually_async
 from tests.daemon.hostile import GETINFO, HostileClient, words
-from votequorum_ipc import CsError, Votequorum
+from votequorum_ipc import CsError, CsErrorCode, Votequorum
 from votequorum_ipc.addresses import abstract
 from votequorum_ipc.daemon import listener
 from votequorum_ipc.ipc import Connection, connect
 from votequorum_ipc.ring.buffer import Ring, chunk_words, ring_words
 from votequorum_ipc.testing import SimulatedCluster, simulated_cluster
 from votequorum_ipc.types import TransportName
-from votequorum_ipc.wire import SERVICES, Kind
+from votequorum_ipc.wire import SERVICES, Kind, reply_error
 from votequorum_ipc.wire import quorum as quorum_wire
 from votequorum_ipc.wire import votequorum as wire
 from votequorum_ipc.wire.setup import CONNECTION_REQUEST, DISCONNECT, UCRED
@@ -158,6 +158,17 @@ async def test_server_tolerates_bad_ring_buffer_metadata(
             assert wire.GETINFO_RESPONSE.decode(responses.read() or b"").nodeid == 1
     finally:
         ring.close()
+        responses.close()
+
+
+async def test_empty_shm_request_is_rejected(hostile: HostileClient) -> None:
+    """corosync would never respond on this connection again."""
+    responses = Ring.open(hostile.response.response, 8192)
+    try:
+        for request, error in ((b"", CsErrorCode.INVALID_PARAM), (GETINFO, CsErrorCode.OK)):
+            hostile.send_request(request)
+            assert reply_error(await eventually_async(responses.read) or b"") == error
+    finally:
         responses.close()
 
 

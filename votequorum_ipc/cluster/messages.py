@@ -69,8 +69,9 @@ class SetExpected(Request):
 class SetVotes(Request):
     """Set a node's votes (votequorum request 2).
 
-    Fails with NAME_NOT_FOUND if the node is unknown, and with INVALID_PARAM if the partition wouldn't have
-    enough votes for quorum after the change.
+    Node 0 is the quorum device on every member. Fails with NAME_NOT_FOUND if the node is unknown. Fails with
+    INVALID_PARAM if the partition wouldn't have enough votes for quorum after the change, or if the quorum
+    would be below half of its votes.
     """
 
     nodeid: int

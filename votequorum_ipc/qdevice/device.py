@@ -130,8 +130,8 @@ class QuorumDevice:
             one name per cluster. If two processes on one node use the same name, corosync doesn't notice, and
             they overwrite each other's votes.
         address: Same as in `votequorum_ipc.ipc.connect`.
-        master_wins: Make a node quorate whenever its device votes, regardless of the number of votes. Use the
-            same setting on all nodes.
+        master_wins: Make a node quorate if the device votes on any member of its partition, regardless of
+            the number of votes. `wait_for_all` takes precedence. Use the same setting on all nodes.
         leave_registered: Keep the registration and the vote on exit, so that a new process with the same
             device name can take over before `quorum.device.timeout` expires.
         server_uids: The user ids that the server is allowed to run as. See `votequorum_ipc.ipc.connect`.

@@ -40,7 +40,11 @@ class NodelistNotification:
 
 @dataclass(frozen=True, slots=True)
 class ExpectedVotesNotification:
-    """The expected votes were set or have risen (votequorum event 4).
+    """The expected votes were set, or were raised to match the votes (votequorum event 4).
+
+    `setexpected` causes this event even if the value is unchanged. corosync doesn't report other changes.
+    For example, a node without quorum silently adopts the expected votes of a quorate partition that it
+    joins, and `last_man_standing` and `allow_downscale` silently lower them.
 
     Attributes:
         context: The value that was passed to `trackstart`.
