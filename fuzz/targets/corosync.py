@@ -215,6 +215,7 @@ class Corosync:
 
         Returns:
             The shrunk case, and a report that shows which signals the daemon received and what it logged.
+            If the deadline `until` leaves no time for a trial, the report says so instead.
         """
         steps = self.shrink(self._histories.pop(case, case), until)
         combination = signature(steps)
@@ -229,7 +230,10 @@ class Corosync:
                     self.known.add(combination)
                 break
         self.restart()
-        report = f"features: {sorted(combination)}\n{report}"
+        features = f"features: {sorted(combination)}"
+        if not report:
+            return steps, f"looks like: unknown; time ran out before the failure was analyzed\n{features}"
+        report = f"{features}\n{report}"
         known = resembled(report, self.daemon.config.transport)
         return steps, f"looks like: {', '.join(known) or 'none of the known bugs'}\n{report}"
 

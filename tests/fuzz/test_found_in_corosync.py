@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 import os
 import struct
 import subprocess
@@ -30,7 +31,7 @@ from votequorum_ipc._runtime.blocking_backend import run_blocking
 from votequorum_ipc.ipc import connect
 from votequorum_ipc.ipc.handshake import set_up
 from votequorum_ipc.strategies.mutations import mutation_sites
-from votequorum_ipc.strategies.steps import Close
+from votequorum_ipc.strategies.steps import Close, Connect
 from votequorum_ipc.wire import cmap
 
 pytestmark = pytest.mark.extended
@@ -121,6 +122,13 @@ def test_report_includes_all_inputs_that_led_to_crash(
     steps, report = session.learn(once, time.monotonic() + 60)
     assert steps == tuple(step for step in twice if not isinstance(step, Close))
     assert report.startswith("looks like: truncated_file_twice\n")
+
+
+def test_report_says_if_failure_was_not_analyzed(start_daemon: StartDaemon) -> None:
+    session = Corosync(start_daemon(Config()))
+    _, report = session.learn((Connect(0, "votequorum"),), until=-math.inf)
+    assert "before the failure was analyzed" in report.splitlines()[0]
+    assert "none of the known bugs" not in report
 
 
 def test_bug_list_covers_installed_corosync_version(real_corosync: None) -> None:
