@@ -5,16 +5,21 @@ from __future__ import annotations
 import json
 
 import pytest
+from click.testing import CliRunner
 
 from harness.cluster import Cluster
-from harness.config import Config
+from harness.config import Config, Device, Node
 from harness.daemon import Daemon
 from harness.waiting import eventually
 from tests.conftest import StartDaemon
+from votequorum_ipc import Timeout, Votequorum
+from votequorum_ipc.cli.app import app
 
 from . import quorumtool
 from .agreement import assert_matches_quorumtool
 from .command import votequorum_ipc
+
+TWO_NODES = (Node(1), Node(2, "127.0.0.2"))
 
 
 def test_setexpected_reaches_all_nodes(cluster3: Cluster) -> None:
@@ -23,6 +28,53 @@ def test_setexpected_reaches_all_nodes(cluster3: Cluster) -> None:
     for daemon in cluster3:
         eventually(lambda daemon=daemon: expected_votes(daemon) == 4, otherwise="quorumtool shows 4")  # type: ignore[misc]
         assert_matches_quorumtool(daemon)
+
+
+@pytest.mark.parametrize(("node_votes", "needs_device"), [(1, True), (2, False)])
+def test_setexpected_counts_device(start_daemon: StartDaemon, node_votes: int, needs_device: bool) -> None:
+    nodes = (Node(1, votes=node_votes), Node(2, "127.0.0.2", votes=2))
+    daemon = start_daemon(Config(nodes=nodes, device=Device()))
+    result = votequorum_ipc(daemon, "setexpected", str(node_votes))
+    assert (result.returncode, result.stdout) == (0, f"Expected votes: {node_votes + 1}\n")
+    assert "it always expects the quorum device's 1 vote" in result.stderr
+    assert ("quorum needs the device's vote" in result.stderr) is needs_device
+    assert expected_votes(daemon) == node_votes + 1
+
+    result = votequorum_ipc(daemon, "setexpected", str(node_votes), "--json")
+    assert json.loads(result.stdout)["expected_votes"] == node_votes + 1
+    assert votequorum_ipc(daemon, "setexpected", str(node_votes + 1)).stderr == ""
+
+
+def test_setexpected_with_tracking(start_daemon: StartDaemon) -> None:
+    daemon = start_daemon(Config(nodes=TWO_NODES, quorum={"expected_votes_tracking": 1}))
+    result = votequorum_ipc(daemon, "setexpected", "1")
+    assert (result.returncode, result.stdout) == (0, "Expected votes: 2\n")
+    assert "expected_votes_tracking" in result.stderr
+    assert expected_votes(daemon) == 2
+
+
+def test_unconfirmed_setexpected_exits_0(daemon: Daemon, monkeypatch: pytest.MonkeyPatch) -> None:
+    """While the token is lost, corosync accepts the request, and only applies it on the next ring."""
+
+    async def time_out(self: Votequorum) -> None:
+        raise Timeout("no event")
+
+    monkeypatch.setattr(Votequorum, "next_event", time_out)
+    result = CliRunner().invoke(app, ["setexpected", "1"])
+    assert result.exit_code == 0
+    assert "has not confirmed" in result.output
+
+
+def test_setvotes_limit_with_two_node(start_daemon: StartDaemon) -> None:
+    daemon = start_daemon(Config(nodes=TWO_NODES, quorum={"two_node": 1}))
+    too_many, too_few = (votequorum_ipc(daemon, "setvotes", "1", votes) for votes in ("4", "0"))
+    assert (too_many.returncode, too_few.returncode) == (1, 1)
+    assert too_many.stderr == (
+        "votequorum-ipc: setvotes: with two_node, the members can have at most 3 votes in total, "
+        "but they would have 4\n"
+    )
+    assert "would lose quorum" in too_few.stderr
+    assert votequorum_ipc(daemon, "setvotes", "1", "3").returncode == 0
 
 
 def test_setvotes_reaches_all_nodes(cluster3: Cluster) -> None:

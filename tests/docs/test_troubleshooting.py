@@ -1,11 +1,18 @@
-"""Check that the troubleshooting page quotes the library's current messages."""
+"""Check that the troubleshooting page quotes the library's current messages, and that its commands work."""
 
 import ast
 import re
 
-from harness.host import ROOT
+import pytest
 
-QUOTED = re.findall(r'^`\w+`: "([^"]+)"', (ROOT / "docs/troubleshooting.md").read_text(), re.MULTILINE)
+from harness.config import Config, Device, Node
+from harness.host import ROOT
+from harness.waiting import eventually
+from tests.cli.command import votequorum_ipc
+from tests.conftest import StartDaemon
+
+TEXT = (ROOT / "docs/troubleshooting.md").read_text()
+QUOTED = re.findall(r'^`\w+`: "([^"]+)"', TEXT, re.MULTILINE)
 SOURCES = [
     path
     for package in ("ipc", "node", "_runtime")
@@ -20,3 +27,15 @@ def test_quoted_error_messages_exist_in_source():
     fragments = [fragment for message in QUOTED for fragment in message.split("...")]
     assert len(fragments) > 10
     assert [fragment for fragment in fragments if fragment not in strings] == []
+
+
+@pytest.mark.parametrize(("wait_for_all", "commands"), [(0, slice(0, 1)), (1, slice(1, 3))])
+def test_rescue_restores_quorum(start_daemon: StartDaemon, wait_for_all: int, commands: slice) -> None:
+    nodes = (Node(1), Node(2, "127.0.0.2"))
+    daemon = start_daemon(Config(nodes=nodes, device=Device(), quorum={"wait_for_all": wait_for_all}))
+    assert votequorum_ipc(daemon, "status").returncode == 2
+    _, _, section = TEXT.partition("## Restoring quorum during an outage")
+    shown = re.findall(r"^\$ votequorum-ipc (.*)\n(.*\n)", section, re.MULTILINE)
+    for command, output in shown[commands]:
+        assert votequorum_ipc(daemon, *command.split()).stdout == output
+    eventually(lambda: votequorum_ipc(daemon, "status").returncode == 0, otherwise="the node is quorate")

@@ -6,12 +6,16 @@ from typing import Final
 
 import click
 
-from ..errors import NameNotFound
+from ..errors import InvalidParam, NameNotFound
 from ..node.follow import cluster_status
-from ..types import ConfiguredNode
+from ..types import ConfiguredNode, InfoFlags, NodeState
+from ..votequorum import Votequorum
 from .common import MAX_VOTES, on_votequorum, options, print_result, run_without_loop, timeout_option
 
 _NODE_ID: Final = click.IntRange(1, 2**32 - 1)
+
+_MAX_TWO_NODE_VOTES: Final = 3
+"""votequorum rejects a quorum below half of the total, rounded down, and two_node keeps the quorum at 1."""
 
 
 def _parse_node(text: str) -> int | str:
@@ -29,17 +33,33 @@ def _parse_node(text: str) -> int | str:
 def command(node: int | str, votes: int, timeout: float, as_json: bool, address: str | None) -> None:
     """Set a node's vote count.
 
-    NODE is a node id or a name. corosync rejects the change if the node is unknown, or if the cluster would
-    lose quorum.
+    NODE is a node id or a name. corosync rejects the change if the node is unknown, if the cluster would
+    lose quorum, or if two_node is set and the members would have more than 3 votes in total.
     """
 
     async def set_votes() -> int:
         node_id = await _resolve_node(node, address)
-        await on_votequorum(address, lambda votequorum: votequorum.setvotes(node_id, votes))
+        await on_votequorum(address, lambda votequorum: _set_votes(votequorum, node_id, votes))
         return node_id
 
     node_id = run_without_loop(set_votes(), as_json=as_json, timeout=timeout)
     print_result(f"Votes of node {node_id}: {votes}", {"node_id": node_id, "votes": votes}, as_json=as_json)
+
+
+async def _set_votes(votequorum: Votequorum, node_id: int, votes: int) -> None:
+    try:
+        await votequorum.setvotes(node_id, votes)
+    except InvalidParam:
+        info = await votequorum.getinfo(node_id)
+        total = info.total_votes
+        if info.node_state is NodeState.MEMBER:
+            total += votes - info.node_votes
+        if InfoFlags.TWONODE in info.flags and info.quorum == 1 and total > _MAX_TWO_NODE_VOTES:
+            raise InvalidParam(
+                f"setvotes: with two_node, the members can have at most {_MAX_TWO_NODE_VOTES} votes "
+                f"in total, but they would have {total}"
+            ) from None
+        raise
 
 
 async def _resolve_node(node: int | str, address: str | None) -> int:

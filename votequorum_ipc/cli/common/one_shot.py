@@ -27,14 +27,15 @@ def run_without_loop(main: Coroutine[Any, Any, T], *, as_json: bool, timeout: fl
     If `main` raises `CsError` or takes longer than `timeout` seconds, print the error and exit with status 1.
     """
     if timeout is not None:
-        main = _with_timeout(main, timeout)
+        main = with_timeout(main, timeout)
     try:
         return run_blocking(main)
     except CsError as error:
         fail(error, as_json=as_json)
 
 
-async def _with_timeout(main: Coroutine[Any, Any, T], seconds: float) -> T:
+async def with_timeout(main: Coroutine[Any, Any, T], seconds: float) -> T:
+    """Return the result of `main`, or raise a `CsError` if it takes longer than `seconds`."""
     with track_pending() as pending, move_on_after(seconds):
         return await main
     error = pending.timeout_error(seconds)
