@@ -341,3 +341,8 @@ def test_member_without_provider_is_named(start_cluster: StartCluster) -> None:
         result = votequorum_ipc(cluster[1], "health", "--timeout", str(DEADLINE))
         assert "margin is unknown: votequorum counts no votes from node3" in result.stdout
         assert result.returncode == HealthState.UNKNOWN
+
+    # A warning must not hide a margin that may be critical.
+    warning = ("health", "--timeout", str(DEADLINE), "--warning", "votes=3:")
+    assert votequorum_ipc(cluster[1], *warning).returncode == HealthState.WARNING
+    assert votequorum_ipc(cluster[1], *warning, "--critical", "margin=1:").returncode == HealthState.UNKNOWN

@@ -113,7 +113,8 @@ def judged(
         headline = f"no quorum: {why_not_quorate(status)}"
     sentences = [headline]
     values = {}
-    for figure in figures_of(overview, status, off):
+    figures = list(figures_of(overview, status, off))
+    for figure in figures:
         values[figure.name] = figure.value
         state = _figure_state(figure.value, warning.get(figure.name, ""), critical.get(figure.name, ""))
         worst = max(worst, state, key=_BY_SEVERITY.index)
@@ -129,10 +130,14 @@ def judged(
     # Without the statistics, a lost token would go unnoticed.
     if worst is HealthState.OK and is_failure(overview.errors.get("stats")):
         worst = HealthState.UNKNOWN
-    # A warning must not hide an unread value that might be critical.
-    may_be_critical = any(value is None and critical.get(name) for name, value in values.items())
+    # A warning must not hide an unknown value that might be critical. Some values are absent without any
+    # fault in reading them, such as the latency while all peers are down.
     failed_reads = unread(overview.errors)
-    if worst is HealthState.WARNING and failed_reads and may_be_critical:
+    may_be_critical = any(
+        figure.value is None and critical.get(figure.name) and (failed_reads or figure.why_unknown)
+        for figure in figures
+    )
+    if worst is HealthState.WARNING and may_be_critical:
         worst = HealthState.UNKNOWN
     sentences += failed_reads
     return Health(worst, sentences, values, warning, critical)
