@@ -72,7 +72,9 @@ class QnetdTiming:
             if is_still_connected and not tie_breaker_survives:
                 return "2nodelms can mistake a crash for a split, and then only votes for the tie breaker"
         elif self.wait_for_all and self.spare_time < 0:
-            return "corosync-qnetd can vote after sync_timeout, and wait_for_all then requires all nodes"
+            return (
+                "sync_timeout can expire before corosync-qnetd votes, and wait_for_all then needs all nodes"
+            )
         return ""
 
     @property

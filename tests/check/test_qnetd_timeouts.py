@@ -158,6 +158,30 @@ def test_late_vote_is_fatal_with_wait_for_all(sync_timeout, measured, algorithm,
     assert ("until all nodes are back" in "".join(report["warnings"])) is bool(measured)
 
 
+def remedies_for_crash(directory: Path, text: str) -> list[str]:
+    [report] = json.loads(run(write(directory, text), "--json").stdout)
+    [verdict] = [verdict for verdict in report["verdicts"] if verdict["name"] == "one failure ends it"]
+    return [remedy["text"] for remedy in verdict["remedies"]]
+
+
+@pytest.mark.parametrize(("algorithm", "seconds"), [("ffsplit", 2.4), ("lms", 4.4)])
+def test_remedies_for_late_vote(algorithm: str, seconds: float, tmp_path: Path) -> None:
+    text = with_wait_for_all(qnetd_conf(sync_timeout=3000, algorithm=algorithm))
+    assert remedies_for_crash(tmp_path, text) == [
+        "set timeout: 2000 in the device section, and restart corosync-qdevice after the reload",
+        f"set wait_for_all: 0, but a crash can still interrupt quorum for about {seconds} s",
+        "use an ffsplit quorum device with one vote, and remove all other quorum options except the device's "
+        "timeouts, but a crash can still interrupt quorum for about 2.4 s",
+    ]
+
+
+@pytest.mark.parametrize(("token", "is_interrupted"), [(1000, True), (10_000, False)])
+def test_ffsplit_remedy_keeps_token(token: int, is_interrupted: bool, tmp_path: Path) -> None:
+    text = with_totem(qnetd_conf(20_000, 15_000, "2nodelms"), f"token: {token}")
+    [remedy] = remedies_for_crash(tmp_path, text)
+    assert ("interrupt quorum" in remedy) is is_interrupted
+
+
 def test_late_vote_spares_a_majority(tmp_path: Path) -> None:
     report = checked(tmp_path, with_wait_for_all(qnetd_conf(40_000, nodes=4)), "--faults", "1")
     assert fatal_crashes(report) == set()

@@ -104,7 +104,7 @@ def test_margin_agrees_with_check(case: tuple[ClusterConfig, frozenset[int]]) ->
     [
         (layout("ffsplit", 3), [3], "node 1 or node 2 (ffsplit never votes for less than half"),
         (layout("2nodelms"), [], "loss of node 1 (2nodelms can mistake a crash"),
-        (layout("ffsplit", wait_for_all=1, sync_timeout=3000), [], "(corosync-qnetd can vote after"),
+        (layout("ffsplit", wait_for_all=1, sync_timeout=3000), [], "(sync_timeout can expire before"),
     ],
 )
 def test_summary_explains_lost_vote(config: ClusterConfig, absent: list[int], cause: str) -> None:

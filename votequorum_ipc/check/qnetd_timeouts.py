@@ -48,6 +48,17 @@ def describe_duration(config: ClusterConfig, gap: float) -> str:
     return f"for up to {gap:g} s"
 
 
+def lower_timeout(config: ClusterConfig, kind: DeviceKind | None) -> int | None:
+    """Return a `timeout` with which a late vote arrives in time, or None if none is needed or suffices."""
+    timing = qnetd_timing(config, kind)
+    if timing is None or not _vote_gap(config, timing):
+        return None
+    for timeout in _SUGGESTED_TIMEOUTS:
+        if timeout <= timing.sync_timeout and replace(timing, timeout=timeout).spare_time > 0:
+            return timeout
+    return None
+
+
 def timeout_warning(config: ClusterConfig, kind: DeviceKind | None) -> str | None:
     """Return a warning with a remedy if qnetd's vote can arrive too late, and None otherwise."""
     timing = qnetd_timing(config, kind)
@@ -60,10 +71,8 @@ def timeout_warning(config: ClusterConfig, kind: DeviceKind | None) -> str | Non
     wait = timing.membership_delay + timing.sync_timeout
 
     remedy = f"sync_timeout: {delay} (but sbd can reboot every node if that exceeds its watchdog timeout)"
-    for timeout in _SUGGESTED_TIMEOUTS:
-        if timeout <= timing.sync_timeout and replace(timing, timeout=timeout).spare_time > 0:
-            remedy = f"timeout: {timeout}, or else {remedy}"
-            break
+    if timeout := lower_timeout(config, kind):
+        remedy = f"timeout: {timeout}, or else {remedy}"
     return (
         f"after a crash, nodes that need the device's vote can lose quorum {describe_duration(config, gap)}: "
         f"corosync-qnetd takes up to {delay / 1000:g} s to vote, but corosync only waits {wait / 1000:g} s "

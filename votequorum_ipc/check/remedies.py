@@ -21,6 +21,7 @@ from ..types import FEATURES
 from .checker import check
 from .devices import DeviceKind
 from .qdevice_keys import startup_error
+from .qnetd_timeouts import describe_duration, lower_timeout
 from .report import Reachability, Remedy, Report
 from .search import MIN_SECONDS, Bounds, Stopped
 
@@ -64,7 +65,7 @@ def with_remedies(
         for candidate, result in zip(candidates, _map(check_candidate, candidates, processes), strict=True):
             if result is None:
                 continue
-            remedy = Remedy(candidate.description, tuple(verdict.name for verdict in result.bad))
+            remedy = _remedy(candidate.description, result)
             for name, found in remedies.items():
                 if len(found) < _MAX_REMEDIES and result.verdicts_on(name, Reachability.CANNOT_HAPPEN):
                     found.append(remedy)
@@ -80,9 +81,24 @@ def with_remedies(
     return replace(report, verdicts=tuple(verdicts))
 
 
+def _remedy(description: str, result: Report) -> Remedy:
+    """Describe a change and what remains after it. `result` is the check of the changed configuration."""
+    for verdict in result.verdicts:
+        if verdict._interruption:
+            duration = describe_duration(result.config, verdict._interruption)
+            description += f", but a crash can still interrupt quorum {duration}"
+    return Remedy(description, tuple(verdict.name for verdict in result.bad))
+
+
 def _candidates(config: ClusterConfig, device: DeviceKind | None) -> list[_Candidate]:
     """Return the changes that are worth checking, without duplicates."""
     candidates = []
+    if config.device is not None and (timeout := lower_timeout(config, device)):
+        remedy = (
+            f"set timeout: {timeout} in the device section, and restart corosync-qdevice after the reload"
+        )
+        faster = replace(config, device=replace(config.device, timeout=timeout))
+        candidates.append(_Candidate(remedy, faster, device))
     seen = [config]
     for description, changed in _common_changes(config):
         if changed in seen or _lacks_wait_for_all(changed):
@@ -114,11 +130,20 @@ def _common_changes(config: ClusterConfig) -> Iterator[tuple[str, ClusterConfig]
     yield "set auto_tie_breaker: 0 and last_man_standing: 0", both_disabled
     # ffsplit only helps with an even number of nodes.
     if len(config.nodes) % 2 == 0:
-        with_device = ClusterConfig(config.nodes, device=DeviceConfig(votes=1))
-        remedy = "use an ffsplit quorum device with one vote"
-        if config.two_node:
-            remedy += ", set two_node: 0"  # A running sbd doesn't notice a deleted key.
-        yield f"{remedy}, and remove all other quorum options", with_device
+        yield _use_ffsplit(config)
+
+
+def _use_ffsplit(config: ClusterConfig) -> tuple[str, ClusterConfig]:
+    remedy = "use an ffsplit quorum device with one vote"
+    if config.two_node:
+        remedy += ", set two_node: 0"  # A running sbd doesn't notice a deleted key.
+    remedy += ", and remove all other quorum options"
+    # With the default sync_timeout, sbd can reboot every node.
+    device = replace(config.device or DeviceConfig(), model="net", votes=1)
+    if device != DeviceConfig(votes=1):
+        remedy += " except the device's timeouts"
+    totem = {name: value for name, value in config.file_keys.items() if name.startswith("totem.")}
+    return remedy, ClusterConfig(config.nodes, device=device, file_keys=totem, token=config.token)
 
 
 def _disable(config: ClusterConfig, option: str) -> ClusterConfig:
