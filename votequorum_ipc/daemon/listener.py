@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import functools
 import logging
 import math
 import os
@@ -32,6 +33,7 @@ from ..ring.sockets import Credentials, send_all
 from ..wire.setup import CONNECTION_RESPONSE
 from .admission import Admission
 from .connection import ServerConnection
+from .error_log import ErrorLog
 from .gate import Gate
 from .handshake import accepted, receive_request
 from .limits import BACKLOG, HANDSHAKE_SECONDS, MAX_HANDSHAKES
@@ -70,6 +72,7 @@ class Listener:
         self._admission = admission
         self._make_transport = make_transport
         self._gate = Gate()
+        self._errors = ErrorLog(service.name)
         # Maps each accepted client to whether `Service.connected` has been called for it.
         self._clients: dict[ServerConnection, bool] = {}
         self._handshakes: dict[trio.CancelScope, None] = {}
@@ -188,7 +191,7 @@ class Listener:
             sock,
             transport,
             client,
-            process=self.service.process,
+            process=functools.partial(self._process, self.service.process),
             is_paused=lambda: self._is_paused_for(connection),
             on_close=self._remove,
             max_outbox_bytes=self.service.max_outbox_bytes,
@@ -204,11 +207,27 @@ class Listener:
                 # We notify the service last, because it may send events, and the client must receive the
                 # setup response first.
                 self._clients[connection] = True
-                self.service.connected(connection)
+                self._connected(connection)
         except BaseException:
             connection.close()
             raise
         return connection
+
+    def _connected(self, connection: ServerConnection) -> None:
+        try:
+            self.service.connected(connection)
+        except (CsError, OSError) as error:
+            self._errors.record(connection, error)
+            raise
+
+    def _process(
+        self, process: Callable[[ServerConnection, bytes], None], connection: ServerConnection, message: bytes
+    ) -> None:
+        try:
+            process(connection, message)
+        except CsError as error:
+            self._errors.record(connection, error)
+            raise
 
     def _is_paused_for(self, connection: ServerConnection) -> bool:
         # A subclass that is older than this method may use the name for its own data.

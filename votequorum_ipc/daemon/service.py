@@ -62,7 +62,12 @@ def routes(*pairs: tuple[Layout, Handler]) -> dict[int, Route]:
 
 
 class Service:
-    """Base class for services. Subclasses must define `name`, and most also define `routes`."""
+    """Base class for services. Subclasses must define `name`, and most also define `routes`.
+
+    If a handler, `process` or `connected` raises a `CsError`, the client is disconnected. The error is logged
+    with its traceback, at ERROR the first time that it comes from that place, and then at DEBUG. A
+    `MessageError` from your own `process` counts as a malformed request, and is only logged at DEBUG.
+    """
 
     name: ClassVar[str]
     """The service's name, which appears in the names of its socket and ring files."""
