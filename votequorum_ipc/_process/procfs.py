@@ -49,7 +49,7 @@ def own_descendants() -> list[int]:
     proc_pid = own_proc_pid()
     if proc_pid is None:
         return []
-    proc_pids = _descendants_of(proc_pid)
+    proc_pids = descendants_of(proc_pid)
     if proc_pid == os.getpid():
         return proc_pids
 
@@ -61,7 +61,7 @@ def own_descendants() -> list[int]:
     return pids
 
 
-def _descendants_of(ancestor: int) -> list[int]:
+def descendants_of(ancestor: int) -> list[int]:
     """Return the descendants of a process, parents first.
 
     This function takes and returns pids as they appear in /proc, which may belong to an outer pid namespace.
@@ -83,6 +83,14 @@ def _descendants_of(ancestor: int) -> list[int]:
             if child not in seen:
                 seen.add(child)
                 found.append(child)
+    return found[1:]
+
+
+def listed_descendants(ancestor: int) -> list[int]:
+    """Like `descendants_of`, but much faster. It may miss some or all of them; see `_listed_children`."""
+    found = [ancestor]
+    for pid in found:
+        found.extend(_listed_children(pid))
     return found[1:]
 
 

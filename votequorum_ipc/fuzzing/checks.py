@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import functools
 import math
 import os
 import subprocess
@@ -11,17 +10,15 @@ import tempfile
 import warnings
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import IO, Final
 
 from ..strategies import Frame, ServerScript
-from ..strategies.steps import HONEST_SIZE, Connect, Step
-from .attacker import SERVED, Attacker, attack_with
-from .command import Command, serving
-from .leaks import find_leak, held_resources
+from ..strategies.steps import Step
+from .command import Command
+from .descendants import kill_with_descendants
 from .pauses import Patience, patience_for, remember_pause
-from .processes import describe_exit, died_of_exception, output_excerpt, wait_for_exit
-from .reduction import fewer_steps
+from .processes import describe_exit, died_of_exception, output_excerpt, output_text, wait_for_exit
+from .sanitizers import Report, sanitizer_environment, sanitizer_report, tolerated_sanitizers, valgrind_report
 from .server import IDLE_TIMEOUT, running_server
 
 # isort: split
@@ -30,22 +27,9 @@ from .server import IDLE_TIMEOUT, running_server
 from hypothesis import currently_in_test_context
 
 from .engine import format_case
+from .reduction import reduce_attack
 from .runs import Run, run_case
-
-_UBSAN_SUPPRESSIONS: Final = Path(__file__).with_name("ubsan.supp")
-
-_SANITIZER_OPTIONS: Final = {
-    "ASAN_OPTIONS": "abort_on_error=1:detect_leaks=0",
-    "UBSAN_OPTIONS": f'abort_on_error=1:halt_on_error=1:suppressions="{_UBSAN_SUPPRESSIONS}"',
-}
-"""Make the sanitizers abort. Otherwise, AddressSanitizer would exit with status 1, which looks like a handled
-error, and UndefinedBehaviorSanitizer would let the program continue."""
-
-_EXIT_TIMEOUT: Final = 1.0
-"""Seconds to wait for the exit status of a server that has stopped responding."""
-
-_REDUCTION_TIMEOUT: Final = 1.0
-"""The timeout while we remove steps from a crash. A hang is of no interest then."""
+from .server_runs import ServerCheck
 
 _CLIENT_TIMEOUT: Final = 15.0
 """The default `timeout` of `check_client`. If there is no timeout, a healthy run still ends after this."""
@@ -55,7 +39,7 @@ _warned: set[tuple[str, str]] = set()
 
 
 class ProgramFailed(AssertionError):
-    """The program under test crashed, hung, leaked, or exited with an unexpected status."""
+    """The program under test crashed, hung, leaked, had a sanitizer report, or exited unexpectedly."""
 
 
 @dataclass(frozen=True)
@@ -84,11 +68,12 @@ def check_server(
     probe: bytes | None = None,
     timeout: float = 5.0,
     check_leaks: bool = False,
+    check_shutdown: bool = True,
 ) -> None:
     """Start a server, attack it with the given steps, and check that it can still serve other clients.
 
-    Sanitizers are configured to abort on the first error. You can override this by setting `ASAN_OPTIONS` or
-    `UBSAN_OPTIONS`.
+    The check also fails if the server's output contains a sanitizer's report, from any thread or child
+    process. To accept a sanitizer's reports, set `halt_on_error=0` in its variable, such as `UBSAN_OPTIONS`.
 
     Args:
         command: The server program and its arguments.
@@ -100,89 +85,49 @@ def check_server(
             `timeout` after its clients have gone. Resources that it acquires only once don't count: if it
             holds more than before, we repeat the steps, and it must not gain any more. Child processes are
             not checked.
+        check_shutdown: Also fail if SIGTERM then leads to a sanitizer's report, a crash, an uncaught Python
+            exception, or an unusual exit status. The usual ones are 0, 1 unless valgrind has reported an
+            error, 143, and the status after a run with only well-behaved clients. If the shutdown fails
+            after such a run too, the check passes with a `RuntimeWarning`, which is never raised as an
+            exception.
 
     Raises:
-        ProgramFailed: If the server crashed, hung, leaked or refused the well-behaved client.
+        ProgramFailed: If the server crashed, hung, leaked, refused the well-behaved client or failed at
+            shutdown, or if a sanitizer reported an error.
         RuntimeError: If the address is already in use, the server exits before it starts listening, or it
             refuses all the connections of the steps, which means that nothing was tested.
         TimeoutError: If the steps use a service whose socket never appears.
     """
     __tracebackhide__ = True
+    server = ServerCheck(command, address, probe, timeout, check_leaks, check_shutdown)
 
     def check(run: Run) -> None:
         __tracebackhide__ = True
-        try:
-            _run_server(command, address, steps, probe, check_leaks, run)
-        except ProgramFailed as error:
-            if run.is_partly_shrunk and not run.timed_out:
-                fewer = fewer_steps(steps, functools.partial(fails_with, str(error)))
-                if len(fewer) < len(steps):
-                    error.add_note(
-                        f"Shrinking ran out of time. These steps fail too:\n{format_case(fewer)}\n"
-                    )
-            raise
-
-    def fails_with(message: str, candidate: Sequence[Step]) -> bool:
-        run = Run(min(timeout, _REDUCTION_TIMEOUT), is_reported=False)
-        try:
-            _run_server(command, address, candidate, probe, check_leaks, run)
-        except (ProgramFailed, RuntimeError, TimeoutError) as error:
-            return str(error) == message
-        return False
+        failure = server.run(steps, run)
+        if failure is None:
+            return
+        error = ProgramFailed(f"{command[0]} {failure.description}")
+        if failure.output:
+            error.add_note(f"the server printed:\n{failure.output}\n")
+        if run.is_partly_shrunk:
+            fewer = reduce_attack(server, steps, failure, run)
+            if len(fewer) < len(steps):
+                error.add_note(f"Shrinking ran out of time. These steps fail too:\n{format_case(fewer)}\n")
+        # hypothesis tells failures apart by the line that raised them. One bug can show as a crash in one run
+        # and as a report in the next, so all failures must come from this line.
+        raise error
 
     run_case(command, steps, timeout, check)
+    _warn_if_shutdown_is_unchecked(server)
 
 
-def _run_server(
-    command: Command, address: str, steps: Sequence[Step], probe: bytes | None, check_leaks: bool, run: Run
-) -> None:
-    __tracebackhide__ = True
-    services = sorted({step.service for step in steps if isinstance(step, Connect)})
-    with serving(command, address, services=services or None, env=_environment(run)) as process:
-
-        def attack_once() -> None:
-            __tracebackhide__ = True
-            verdict = _attack(address, steps, run.timeout, probe)
-            if verdict != SERVED:
-                raise ProgramFailed(f"{command[0]} {_diagnose(process, verdict, run)}")
-
-        if not check_leaks:
-            attack_once()
-            return
-        before = held_resources(process.pid)
-        attack_once()
-        if leak := find_leak(process.pid, before, attack_once, run.timeout):
-            run.timed_out = True
-            amounts = ", ".join(f"{count} x {kind}" for kind, count in sorted(leak.items()))
-            raise ProgramFailed(f"{command[0]} leaks with each attack: {amounts}")
-
-
-def _attack(address: str, steps: Sequence[Step], timeout: float, probe: bytes | None) -> str:
-    """Like `attack`, but make sure that the steps have reached the server."""
-    __tracebackhide__ = True
-    # A correct server may refuse an unusual buffer size.
-    must_connect = any(isinstance(step, Connect) and step.max_msg_size == HONEST_SIZE for step in steps)
-    # A server may refuse clients while it starts. It is ready once it has served the well-behaved client.
-    for _ in range(2):
-        attacker = Attacker(address, step_timeout=timeout)
-        verdict = attack_with(attacker, address, steps, timeout, probe)
-        if verdict != SERVED or attacker.connection_count or not must_connect:
-            return verdict
-    raise RuntimeError(
-        f"the server at {address} refused every connection of the attack, so nothing was tested"
-    )
-
-
-def _diagnose(process: subprocess.Popen[bytes], verdict: str, run: Run) -> str:
-    """Describe why a server didn't serve the well-behaved client."""
-    with contextlib.suppress(subprocess.TimeoutExpired):
-        process.wait(min(_EXIT_TIMEOUT, run.timeout))
-    if process.returncode is not None:
-        return describe_exit(process.returncode)
-    run.timed_out = True
-    if not run.is_reported:
-        process.kill()  # Don't wait for a hung server to handle SIGTERM.
-    return f"is running, but another client was not served ({verdict})"
+def _warn_if_shutdown_is_unchecked(server: ServerCheck) -> None:
+    if server.failed_baseline is not None:
+        _warn(
+            server.command,
+            f"{server.failed_baseline.description} even without an attack, so crashes, exit statuses and "
+            "reports after SIGTERM are not checked; fix its shutdown, or pass check_shutdown=False",
+        )
 
 
 def check_client(
@@ -208,8 +153,10 @@ def check_client(
     - The client uses none of the services that `server_scripts` fuzzes.
     - A Python client dies of an uncaught exception, and `check_exceptions` is False.
 
-    Sanitizers are configured to abort on the first error. You can override this by setting `ASAN_OPTIONS` or
-    `UBSAN_OPTIONS`.
+    The check also fails if the client's output contains a sanitizer's report, whatever its exit status. To
+    accept a sanitizer's reports, set `halt_on_error=0` in its variable, such as `UBSAN_OPTIONS`.
+
+    Before the check raises `ProgramFailed`, it kills the processes that the command has started.
 
     Args:
         command: The client program and its arguments. The client must exit once it is disconnected.
@@ -232,7 +179,8 @@ def check_client(
         The client's exit status and output, and the messages that the server sent, for your own assertions.
 
     Raises:
-        ProgramFailed: If the client crashed, hung, or exited with a status that is not in `exit_codes`.
+        ProgramFailed: If the client crashed, hung, or exited with a status that is not in `exit_codes`, or
+            if a sanitizer reported an error.
         RuntimeError: If the client never connected, which means that nothing was tested.
         OSError: If the address is already in use.
         ValueError: If `idle_timeout` is not positive.
@@ -320,14 +268,13 @@ def _run_client(
                     elif timeout < run.timeout:
                         returncode = wait_for_exit(process, run.timeout)
 
+        run.timed_out = returncode is None
+        report = _find_report(command, returncode, [stderr, stdout])
         error: Exception
         if returncode is None:
-            run.timed_out = True
             error = ProgramFailed(f"{command[0]} did not exit within {run.timeout:g} seconds")
-        elif returncode not in exit_codes:
-            error = ProgramFailed(f"{command[0]} {describe_exit(returncode)}")
-        elif check_exceptions and died_of_exception(returncode, _text(stderr)):
-            error = ProgramFailed(f"{command[0]} died of an uncaught exception")
+        elif problem := _exit_problem(returncode, exit_codes, report, stderr, check_exceptions):
+            error = ProgramFailed(f"{command[0]} {problem}")
         elif not server.connections:
             error = RuntimeError(f"{command[0]} {describe_exit(returncode)} without connecting to {address}")
         elif is_healthy_run and not session.activity:
@@ -338,16 +285,57 @@ def _run_client(
             if is_healthy_run:
                 remember_pause(command, longest_pause, activity_limit)
             sent = tuple(message.frame() for message in session.sent if message.layout is not None)
-            return ClientRun(returncode, _text(stdout), _text(stderr), sent), session.used_services
-        _add_notes(error, stdout, stderr, is_healthy_run)
+            return ClientRun(
+                returncode, output_text(stdout), output_text(stderr), sent
+            ), session.used_services
+        if isinstance(error, ProgramFailed):
+            kill_with_descendants(process, [stdout, stderr])
+        _add_notes(error, _excerpt(returncode, report, [stdout, stderr]), is_healthy_run)
         raise error
 
 
-def _add_notes(error: Exception, stdout: IO[bytes], stderr: IO[bytes], is_healthy_run: bool) -> None:
+def _exit_problem(
+    returncode: int,
+    exit_codes: Collection[int],
+    report: Report | None,
+    stderr: IO[bytes],
+    check_exceptions: bool,
+) -> str | None:
+    """Describe what is wrong with a client that has exited, or return None."""
+    if returncode not in exit_codes:
+        return describe_exit(returncode)
+    if report is not None:
+        return report.description
+    if check_exceptions and died_of_exception(returncode, output_text(stderr)):
+        return "died of an uncaught exception"
+    return None
+
+
+def _excerpt(returncode: int | None, report: Report | None, outputs: list[IO[bytes]]) -> str:
+    excerpt = "\n".join(filter(None, map(output_excerpt, outputs)))
+    has_crashed = returncode is not None and returncode < 0
+    if report is None or (has_crashed and report.is_shown_in(excerpt)):
+        return excerpt
+    return report.text
+
+
+def _add_notes(error: Exception, excerpt: str, is_healthy_run: bool) -> None:
     if is_healthy_run:
         error.add_note("the server was healthy: this run had no faults")
-    if excerpt := "\n".join(filter(None, map(output_excerpt, [stdout, stderr]))):
+    if excerpt:
         error.add_note(f"the client printed:\n{excerpt}\n")
+
+
+def _find_report(command: Command, returncode: int | None, outputs: list[IO[bytes]]) -> Report | None:
+    tolerated = tolerated_sanitizers(command, os.environ)
+    for output in outputs:
+        report = sanitizer_report(output, tolerated)
+        # `exit_codes` may allow the status that valgrind uses for errors.
+        if report is None and returncode and f"--error-exitcode={returncode}" in command:
+            report = valgrind_report(output)
+        if report is not None:
+            return report
+    return None
 
 
 def _warn_if_incomplete(command: Command, result: ClientRun, exit_codes: Collection[int]) -> None:
@@ -381,7 +369,7 @@ def _warn_if_crashed(command: Command, result: ClientRun) -> None:
 
 
 def _warn(command: Command, problem: str) -> None:
-    """Warn the caller of `check_client`. Generated cases show each warning only once."""
+    """Warn the caller of a check. Generated cases show each warning only once."""
     if currently_in_test_context():
         key = (repr(command), problem)
         if key in _warned:
@@ -398,27 +386,13 @@ def _warn(command: Command, problem: str) -> None:
 def _started(
     command: Command, stdout: IO[bytes], stderr: IO[bytes], run: Run
 ) -> Iterator[subprocess.Popen[bytes]]:
-    """Start a client, and kill it if it is still running when the block exits."""
-    environment = _environment(run)
+    """Start a client, and kill it with its descendants if it is still running when the block exits."""
+    environment = sanitizer_environment(symbolize=run.is_reported)
     with subprocess.Popen(
         command, stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr, env=environment
     ) as process:
         try:
             yield process
         finally:
-            process.kill()
-
-
-def _text(output: IO[bytes]) -> str:
-    output.seek(0)
-    return output.read().decode(errors="replace")
-
-
-def _environment(run: Run) -> dict[str, str]:
-    # Symbolizing a stack trace can take ten times as long as the rest of a case.
-    symbolize = int(run.is_reported)
-    environment = dict(os.environ)
-    for variable, defaults in _SANITIZER_OPTIONS.items():
-        # Later options take precedence.
-        environment[variable] = f"{defaults}:symbolize={symbolize}:{os.environ.get(variable, '')}"
-    return environment
+            if process.poll() is None:
+                kill_with_descendants(process, [stdout, stderr])

@@ -11,7 +11,7 @@ import tempfile
 import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Final
+from typing import IO, Final
 
 from ..addresses import KNOWN_SERVICES
 from ..ipc.diagnosis import listening_sockets
@@ -63,6 +63,18 @@ def serving(
         RuntimeError: If the address is already in use, or the server exits before it starts listening.
         TimeoutError: If the server is not listening after 10 seconds.
     """
+    with started_server(command, address, services, env) as (process, _):
+        yield process
+
+
+@contextlib.contextmanager
+def started_server(
+    command: Command,
+    address: str,
+    services: Collection[Service] | Service | None,
+    env: Mapping[str, str] | None,
+) -> Iterator[tuple[subprocess.Popen[bytes], IO[bytes]]]:
+    """Like `serving`, but also yield the file that receives the server's output."""
     names = None
     if services is not None:
         names = service_names(services)
@@ -84,7 +96,7 @@ def serving(
                         f"timed out waiting for {command[0]} to listen at {address} ({wanted})"
                     )
                 time.sleep(_POLL_INTERVAL)
-            yield process
+            yield process, output
         except Exception as error:
             if excerpt := output_excerpt(output):
                 error.add_note(f"the server printed:\n{excerpt}\n")

@@ -37,16 +37,18 @@ def held_resources(pid: int) -> Resources:
     return resources
 
 
-def find_leak(pid: int, before: Resources, repeat: Callable[[], object], timeout: float) -> Resources:
+def find_leak(pid: int, before: Resources, repeat: Callable[[], bool], timeout: float) -> Resources:
     """Return the resources that a server leaks in each attack.
 
     A server may open a file on first use and keep it. So if it holds more than `before`, we call `repeat` to
-    attack it again, and only report what it gains the second time.
+    attack it again, and only report what it gains the second time. `repeat` returns False if the server
+    has failed, in which case there is nothing to measure.
     """
     if not _growth(pid, before, min(timeout, _SETTLE_TIME)):
         return collections.Counter()
     after_first = held_resources(pid)
-    repeat()
+    if not repeat():
+        return collections.Counter()
     return _growth(pid, after_first, timeout)
 
 

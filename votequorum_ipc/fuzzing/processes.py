@@ -70,6 +70,15 @@ def is_busy(pid: int) -> bool:
     return process_state(pid) in ("R", "D")
 
 
+def environment_of(pid: int) -> dict[str, str]:
+    """Return the environment that a process was started with. It is empty if it is not visible."""
+    try:
+        entries = os.fsdecode(Path(f"/proc/{pid}/environ").read_bytes()).split("\0")
+    except OSError:
+        return {}
+    return dict(entry.split("=", 1) for entry in entries if "=" in entry)
+
+
 def wait_for_exit(process: subprocess.Popen[bytes], timeout: float) -> int | None:
     """Return a process's exit status, or None if it is still running after `timeout` seconds."""
     stopwatch = Stopwatch()
@@ -119,10 +128,21 @@ def output_excerpt(output: IO[bytes]) -> str:
     data += os.pread(output.fileno(), _MAX_READ_BYTES, tail_start)
 
     text = data.decode(errors="replace").partition(_SHADOW_DUMP)[0]
-    lines = [line for line in text.splitlines() if line.strip()]
+    lines = printable_lines(text)
     if len(lines) > _HEAD_LINES + _TAIL_LINES + 1:
         lines = [*lines[:_HEAD_LINES], "[...]", *lines[-_TAIL_LINES:]]
-    return "\n".join(_shorten(printable(line.expandtabs())) for line in lines)
+    return "\n".join(lines)
+
+
+def output_text(output: IO[bytes]) -> str:
+    """Return all the output of a program that has exited."""
+    output.seek(0)
+    return output.read().decode(errors="replace")
+
+
+def printable_lines(text: str) -> list[str]:
+    """Return the lines that aren't blank, shortened and with control characters escaped."""
+    return [_shorten(printable(line.expandtabs())) for line in text.splitlines() if line.strip()]
 
 
 def _shorten(line: str) -> str:

@@ -10,9 +10,35 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from ..strategies.steps import Connect, Step
+from .runs import Run
+from .server_runs import Failure, ServerCheck
 
 REDUCTION_LIMIT: Final = 15.0
 """Seconds after which we stop removing steps."""
+
+_CRASH_TIMEOUT: Final = 1.0
+"""The timeout while we remove steps from a crash. A hang is of no interest then."""
+
+_HANG_TIMEOUT: Final = 0.2
+"""The timeout while we remove steps from a hang or a leak. Each run that hangs waits for it four times."""
+
+
+def reduce_attack(check: ServerCheck, steps: Sequence[Step], failure: Failure, run: Run) -> tuple[Step, ...]:
+    """Return as few of the steps as we can find that fail in the same way as they did in `run`."""
+
+    def fails(candidate: Sequence[Step], timeout: float) -> bool:
+        try:
+            other = check.run(candidate, Run(timeout, is_reported=False, memory=run.memory))
+        except (RuntimeError, TimeoutError):
+            return False
+        return other is not None and other.kind == failure.kind
+
+    short_timeout = min(run.timeout, _HANG_TIMEOUT if run.timed_out else _CRASH_TIMEOUT)
+    fewer = fewer_steps(steps, lambda candidate: fails(candidate, short_timeout))
+    # With the short timeout, a slow server looks like one that hangs or leaks.
+    if run.timed_out and len(fewer) < len(steps) and not fails(fewer, run.timeout):
+        return tuple(steps)
+    return fewer
 
 
 def fewer_steps(steps: Sequence[Step], fails: Callable[[tuple[Step, ...]], bool]) -> tuple[Step, ...]:

@@ -14,8 +14,8 @@ import math
 import sys
 import threading
 import time
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Hashable
+from dataclasses import dataclass, field
 from types import TracebackType
 from typing import Any, Final, TypeVar
 
@@ -50,6 +50,8 @@ class Run:
     """True if this is the final run, and the deadline has stopped the shrinking."""
     timed_out: bool = False
     """The check sets this if the run has waited for its timeout."""
+    memory: dict[Hashable, Any] = field(default_factory=dict)
+    """What the check has learned about the program. All the runs of a hypothesis test share it."""
 
 
 @dataclass
@@ -100,6 +102,7 @@ class Search:
         self._first_failure: _Outcome | None = None
         self._deadline = math.inf
         self._slowest = 0.0
+        self._memory: dict[Hashable, Any] = {}
         self._in_time: set[_Key] = set()
         self._timed_out: dict[_Key, _Outcome] = {}
 
@@ -128,7 +131,8 @@ class Search:
         key = (self._calls, hash(repr(case)))
         self._calls += 1
         if self.test_case.is_final:
-            run = Run(timeout, is_reported=True, is_partly_shrunk=time.monotonic() > self._deadline)
+            is_partly_shrunk = time.monotonic() > self._deadline
+            run = Run(timeout, is_reported=True, is_partly_shrunk=is_partly_shrunk, memory=self._memory)
             outcome = _execute(command, case, run, check)
             self.is_finished = True
             if outcome.error is None and key in self._timed_out:
@@ -155,7 +159,8 @@ class Search:
         if is_shrinking and self._slowest and key not in self._in_time:
             timeout = min(timeout, _MIN_TIMEOUT + _SLOWDOWN * self._slowest)
 
-        outcome = _execute(command, case, Run(timeout, is_reported=not is_shrinking), check)
+        run = Run(timeout, is_reported=not is_shrinking, memory=self._memory)
+        outcome = _execute(command, case, run, check)
         if outcome.timed_out:
             self._timed_out[key] = outcome
         else:

@@ -1,0 +1,173 @@
+/* A libqb server with a worker: workers NAME WORKER BUG STOP
+ *
+ * WORKER  "thread", "fork" (a child for each job) or "prefork" (one child for all jobs).
+ * BUG     What setexpected triggers, or "none".
+ * STOP    The response to SIGTERM: "default", "example" (as in libqb's example), "abort", or an exit status.
+ */
+#include <fcntl.h>
+#include <poll.h>
+#include <pthread.h>
+#include <qb/qbipcs.h>
+#include <qb/qbloop.h>
+#include <semaphore.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/signalfd.h>
+#include <time.h>
+#include <unistd.h>
+
+#define IS(argument, value) (strcmp(argument, value) == 0)
+
+enum { GETINFO, SETEXPECTED, SETVOTES };
+
+static const char *worker, *bug, *stop;
+static qb_loop_t *loop;
+static qb_ipcs_service_t *service;
+static sem_t thread_jobs;
+static int child_jobs[2];
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static atomic_int has_counted;
+static volatile int counter, size = 8, large = 0x7fffffff;
+static char *volatile cache;
+static int was_triggered;
+
+/* Outlast the probes that follow an attack. */
+static void compute(void) {
+    clock_t end = clock() + CLOCKS_PER_SEC / 20;
+    while (clock() < end) {}
+}
+
+static void count(void) {
+    if (!IS(bug, "race")) pthread_mutex_lock(&lock);
+    counter++;
+    if (!IS(bug, "race")) pthread_mutex_unlock(&lock);
+}
+
+static void work(void) {
+    char *buffer = malloc(size);
+    if (IS(bug, "overflow")) {
+        compute();
+        buffer[size] = 1;
+    }
+    if (IS(bug, "undefined")) counter = large + 1;
+    /* A relaxed load orders the two accesses in time, but doesn't synchronize them. */
+    while (IS(bug, "race") && !atomic_load_explicit(&has_counted, memory_order_relaxed)) {}
+    count();
+    free(buffer);
+}
+
+static void *run_thread(void *unused) {
+    for (;;)
+        if (sem_wait(&thread_jobs) == 0) work();
+}
+
+static void *spin(void *unused) {
+    for (;;) {}
+}
+
+static void run_child(void) {
+    char job;
+    close(child_jobs[1]);
+    while (read(child_jobs[0], &job, 1) == 1) {
+        work();
+        was_triggered = 1;
+    }
+    if (was_triggered && IS(bug, "child-shutdown")) {
+        compute();
+        cache[size] = 1;
+    }
+    _exit(0);
+}
+
+static void trigger(void) {
+    was_triggered = 1;
+    if (IS(worker, "thread")) sem_post(&thread_jobs);
+    if (IS(worker, "prefork")) write(child_jobs[1], "", 1);
+    if (IS(worker, "fork") && fork() == 0) {
+        work();
+        _exit(0);
+    }
+    count();
+    atomic_store_explicit(&has_counted, 1, memory_order_relaxed);
+    if (IS(bug, "double-free")) free(cache);
+    if (IS(bug, "memory-leak"))
+        for (int i = 0; i < 9; i++) cache = malloc(size);
+    if (IS(bug, "file-leak")) open("/dev/null", O_RDONLY);
+    while (IS(bug, "hang")) pause();
+}
+
+static int32_t serve(qb_ipcs_connection_t *client, void *data, size_t length) {
+    int32_t id, response[80] = {[2] = sizeof response, [4] = 1};
+    memcpy(&id, data, sizeof id);
+    response[0] = id == GETINFO;
+    if (id == SETEXPECTED) trigger();
+    if (id == SETVOTES && IS(bug, "hang")) sleep(1); /* Slow, but not hung. */
+    qb_ipcs_response_send(client, response, sizeof response);
+    return 0;
+}
+
+static void exit_in_handler(int number) {
+    qb_ipcs_destroy(service);
+    exit(0);
+}
+
+static int32_t leave_loop(int32_t fd, int32_t events, void *unused) {
+    qb_loop_stop(loop);
+    return 0;
+}
+
+static void handle_sigterm(void) {
+    if (IS(stop, "example")) {
+        signal(SIGTERM, exit_in_handler);
+    } else if (!IS(stop, "default")) {
+        sigset_t signals;
+        sigemptyset(&signals);
+        sigaddset(&signals, SIGTERM);
+        sigprocmask(SIG_BLOCK, &signals, NULL);
+        qb_loop_poll_add(loop, QB_LOOP_HIGH, signalfd(-1, &signals, 0), POLLIN, NULL, leave_loop);
+    }
+}
+
+static int32_t add_job(enum qb_loop_priority priority, void *data, qb_loop_job_dispatch_fn run) {
+    return qb_loop_job_add(loop, priority, data, run);
+}
+
+static int32_t add(enum qb_loop_priority priority, int32_t fd, int32_t events, void *data, qb_ipcs_dispatch_fn_t run) {
+    return qb_loop_poll_add(loop, priority, fd, events, data, run);
+}
+
+static int32_t modify(enum qb_loop_priority priority, int32_t fd, int32_t events, void *data, qb_ipcs_dispatch_fn_t run) {
+    return qb_loop_poll_mod(loop, priority, fd, events, data, run);
+}
+
+static int32_t delete(int32_t fd) {
+    return qb_loop_poll_del(loop, fd);
+}
+
+int main(int argc, char **argv) {
+    pthread_t thread;
+    worker = argv[2];
+    bug = argv[3];
+    stop = argv[4];
+    cache = malloc(size);
+    signal(SIGPIPE, SIG_IGN);
+    signal(SIGCHLD, SIG_IGN);
+    if (IS(worker, "prefork") && pipe(child_jobs) == 0 && fork() == 0) run_child();
+
+    loop = qb_loop_create();
+    handle_sigterm();
+    sem_init(&thread_jobs, 0, 0);
+    if (IS(worker, "thread")) pthread_create(&thread, NULL, IS(bug, "spin") ? spin : run_thread, NULL);
+    service = qb_ipcs_create(argv[1], 0, QB_IPC_SHM, &(struct qb_ipcs_service_handlers){.msg_process = serve});
+    qb_ipcs_poll_handlers_set(service, &(struct qb_ipcs_poll_handlers){add_job, add, modify, delete});
+    if (qb_ipcs_run(service) != 0) return 1;
+    qb_loop_run(loop);
+
+    if (IS(stop, "abort") || (was_triggered && IS(bug, "abort"))) abort();
+    free(cache);
+    if (was_triggered && strncmp(bug, "status-", 7) == 0) return atoi(bug + 7);
+    return atoi(stop);
+}

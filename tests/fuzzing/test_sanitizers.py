@@ -1,0 +1,112 @@
+"""The checks find sanitizer reports in a program's output, and don't mistake other text for one."""
+
+import os
+import shlex
+import tempfile
+
+import pytest
+
+from votequorum_ipc.fuzzing import ProgramFailed, check_client, sanitizers
+from votequorum_ipc.strategies.cases import Frame, Reply, ServerScript
+from votequorum_ipc.wire import votequorum
+
+ASAN = "==7==ERROR: AddressSanitizer: heap-buffer-overflow on address 0x602000000018\n"
+UBSAN = "a.c:58:26: runtime error: signed integer overflow\n"
+
+INFO = dict.fromkeys(votequorum.GETINFO_RESPONSE.fields, 0) | {"error": 1, "qdevice_name": ""}
+MANY_VOTES = ServerScript(
+    actions=(Reply(Frame("votequorum", "getinfo response", INFO | {"total_votes": 2**30})),)
+)
+
+
+def report_in(text, tolerated=()):
+    with tempfile.TemporaryFile() as output:
+        output.write(text.encode())
+        output.flush()
+        return sanitizers.sanitizer_report(output, set(tolerated))
+
+
+@pytest.mark.parametrize(
+    ("text", "tool"),
+    [
+        (f"no newline{ASAN}", "Address"),
+        (UBSAN + ASAN, "UndefinedBehavior"),
+        ("\x1b[1ma.c:1:2:\x1b[1m\x1b[31m runtime error: \x1b[1mshift", "UndefinedBehavior"),
+        ("==7==WARNING: MemorySanitizer: use-of-uninitialized-value", "Memory"),
+        ("==7==ERROR: ThreadSanitizer: SEGV on unknown address", "Thread"),
+    ],
+)
+def test_report_is_recognized(text, tool):
+    assert report_in(text).tool == f"{tool}Sanitizer"
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "runtime error: none",
+        "main.go:12: runtime error: index out of range",
+        "built with AddressSanitizer",
+        "==7==WARNING: AddressSanitizer failed to allocate 0xffffffffff bytes",
+        "a.c:1:2: runtime error: member access within misaligned address 0x7f04",
+    ],
+)
+def test_other_text_is_no_report(text):
+    assert report_in(text) is None
+
+
+@pytest.mark.parametrize("offset", [-10, 0, 10])
+def test_report_in_long_output(offset):
+    before = "\n" * (sanitizers._BLOCK_SIZE + offset)
+    report = report_in(f"{before}{ASAN}\x1b[2J\nSUMMARY: overflow\n" + "later\n" * 100)
+    assert report.text == f"{ASAN}\\x1b[2J\nSUMMARY: overflow"
+
+
+def test_abort_is_never_tolerated():
+    assert report_in(ASAN, ["AddressSanitizer"]) is None
+    assert report_in(f"{ASAN}==7==ABORTING\n", ["AddressSanitizer"])
+
+
+@pytest.mark.parametrize(
+    ("command", "options", "is_tolerated"),
+    [
+        ([], "halt_on_error=1:halt_on_error=false", True),
+        ([], "halt_on_error=0 halt_on_error=1", False),
+        (["sh", "-c", "UBSAN_OPTIONS=halt_on_error=0 ./client"], "", True),
+        (["./client", "halt_on_error=0"], "", False),
+    ],
+)
+def test_last_halt_on_error_wins(command, options, is_tolerated):
+    tolerated = sanitizers.tolerated_sanitizers(command, {"UBSAN_OPTIONS": options})
+    assert tolerated == ({"UndefinedBehaviorSanitizer"} if is_tolerated else set())
+
+
+def test_suppressions_keep_symbols(monkeypatch):
+    monkeypatch.setenv("LSAN_OPTIONS", "suppressions=leaks.supp")
+    assert "symbolize=1" in sanitizers.sanitizer_environment(symbolize=False)["ASAN_OPTIONS"]
+
+
+@pytest.mark.parametrize("shell", ["{}; true", "{} 2>&1 | cat", "{} & wait", "seq 99 >&2; {}; seq 99 >&2"])
+def test_wrapper_does_not_hide_a_report(c_client, host, shell):
+    def wrapped(bug):
+        return ["sh", "-c", shell.format(shlex.join([str(c_client), bug]))]
+
+    with host.namespace():
+        check_client(wrapped("none"), MANY_VOTES)
+        with pytest.raises(ProgramFailed, match="UndefinedBehaviorSanitizer reported") as failure:
+            check_client(wrapped("integer-overflow"), MANY_VOTES)
+    assert "signed integer overflow" in failure.value.__notes__[0]
+
+
+def test_client_may_continue_after_a_report(c_client, host, monkeypatch):
+    monkeypatch.setenv("UBSAN_OPTIONS", "halt_on_error=0")
+    with host.namespace():
+        assert "runtime error" in check_client([c_client, "integer-overflow"], MANY_VOTES).stderr
+
+
+@pytest.mark.parametrize(("status", "error"), [(1, ProgramFailed), (9, RuntimeError)])
+def test_valgrind_status_of_a_client(status, error):
+    """Status 1 is normal, unless it is valgrind's. The stand-in never connects."""
+    shell = "printf '==7== Invalid read of size 1\\n==7==    at 0x1091: main\\n' >&2; exit 1"
+    command = ["sh", "-c", shell, f"--error-exitcode={status}"]
+    with pytest.raises(error):
+        check_client(command, ServerScript(), address=f"@sanitizers-{os.getpid()}-{{service}}")

@@ -1,0 +1,338 @@
+"""`check_server` notices errors in threads, in children and at shutdown, and blames only the attack."""
+
+import functools
+import os
+import shutil
+import subprocess
+import sys
+import warnings
+from pathlib import Path
+
+import pytest
+from hypothesis import Phase, given, settings
+from hypothesis import strategies as st
+
+from harness.waiting import DEADLINE
+from votequorum_ipc.fuzzing import ProgramFailed, attack, check_server, reduction, runs, server_runs, serving
+from votequorum_ipc.strategies import cases, fuzz_settings
+from votequorum_ipc.strategies.cases import Connect, Send
+from votequorum_ipc.wire import votequorum
+
+NAME = f"server-runs-{os.getpid()}"
+ADDRESS = f"@{NAME}"
+CONNECT = Connect(0, "votequorum")
+GETINFO = Send(0, votequorum.GETINFO.encode(nodeid=0))
+TRIGGER = Send(0, votequorum.SETEXPECTED.encode(expected_votes=1))
+SLOW = Send(0, votequorum.SETVOTES.encode(nodeid=1, votes=1))
+HARMLESS = (CONNECT, GETINFO)
+HOSTILE = (CONNECT, TRIGGER)
+
+ASAN = "address,undefined"
+TSAN = "thread"
+
+few = settings(
+    fuzz_settings, max_examples=4, phases=[Phase.generate, Phase.shrink], database=None, derandomize=True
+)
+
+
+@pytest.fixture(scope="session")
+def build(c_server, tmp_path_factory):
+    @functools.cache
+    def compiled(sanitizer):
+        path = tmp_path_factory.mktemp("workers") / "workers"
+        options = [f"-fsanitize={sanitizer}"] if sanitizer else []
+        source = Path(__file__).parent / "own" / "workers.c"
+        if sanitizer == TSAN and not runs_with(options, path):
+            return None
+        subprocess.run(["gcc", "-g", "-pthread", *options, "-o", path, source, "-lqb"], check=True)
+        return str(path)
+
+    return compiled
+
+
+def runs_with(options, path):
+    """ThreadSanitizer is missing on some architectures, and fails to start on some kernels."""
+    build = ["gcc", *options, "-o", path, "-xc", "-"]
+    if subprocess.run(build, input=b"int main(void) { return 0; }", check=False).returncode:
+        return False
+    return all(subprocess.run([path], check=False).returncode == 0 for _ in range(10))
+
+
+@pytest.fixture
+def server(build, monkeypatch):
+    """A function that returns the command of own/workers.c."""
+    monkeypatch.setenv("ASAN_OPTIONS", "symbolize=0")  # Symbolizing takes most of the time.
+    monkeypatch.setenv("TSAN_OPTIONS", "symbolize=0")
+    monkeypatch.setattr(server_runs, "_IDLE_TIMEOUT", DEADLINE)
+    monkeypatch.setattr(server_runs, "STOP_TIMEOUT", DEADLINE)
+
+    def command(bug="none", *, worker="thread", stop="0", sanitizer=ASAN):
+        if build(sanitizer) is None:
+            pytest.skip("ThreadSanitizer does not work on this machine")
+        return [build(sanitizer), NAME, worker, bug, stop]
+
+    return command
+
+
+@pytest.fixture
+def shown():
+    with warnings.catch_warnings(record=True) as shown:
+        warnings.simplefilter("always")
+        yield shown
+
+
+def report_of(command, steps=HOSTILE, **options):
+    with pytest.raises(ProgramFailed) as failure:
+        check_server(command, ADDRESS, steps, **options)
+    return "\n".join([str(failure.value), *getattr(failure.value, "__notes__", [])])
+
+
+def counted(command, path):
+    """Return a command that adds a byte to a file each time it starts."""
+    return ["sh", "-c", f'echo >> {path}; exec "$@"', "sh", *command]
+
+
+@pytest.mark.parametrize("worker", ["thread", "fork", "prefork"])
+@pytest.mark.parametrize("stop", ["default", "0"])
+def test_correct_worker_passes(server, shown, worker, stop):
+    check_server(server(worker=worker, stop=stop), ADDRESS, HOSTILE, check_leaks=True)
+    assert not shown
+
+
+@pytest.mark.parametrize("worker", ["thread", "fork", "prefork"])
+@pytest.mark.parametrize(
+    ("bug", "report"), [("overflow", "heap-buffer-overflow"), ("undefined", "signed integer overflow")]
+)
+def test_error_in_worker_fails(server, worker, bug, report):
+    command = server(bug, worker=worker, stop="default")
+    check_server(command, ADDRESS, HARMLESS)
+    assert report in report_of(command, check_shutdown=False)
+
+
+@pytest.mark.parametrize("stop", ["default", "0", "example"])
+def test_race_fails(server, stop):
+    report = report_of(server("race", stop=stop, sanitizer=TSAN))
+    assert "had an error that ThreadSanitizer reported\n" in report
+    assert "Previous write" in report
+
+
+def test_locked_counter_passes(server, shown):
+    check_server(server(sanitizer=TSAN), ADDRESS, HOSTILE)
+    assert not shown
+
+
+@pytest.mark.parametrize(
+    ("bug", "stop", "expected"),
+    [
+        ("double-free", "0", "attempting double-free"),
+        ("double-free", "2", "attempting double-free"),
+        ("child-shutdown", "0", "heap-buffer-overflow"),
+        ("abort", "0", "was killed by SIGABRT at shutdown"),
+        ("status-3", "0", "exited with status 3 at shutdown"),
+        ("status-3", "2", "exited with status 3 at shutdown"),
+    ],
+)
+def test_attack_breaks_shutdown(server, shown, bug, stop, expected):
+    command = server(bug, worker="prefork", stop=stop)
+    check_server(command, ADDRESS, HARMLESS)
+    assert expected in report_of(command)
+    check_server(command, ADDRESS, HOSTILE, check_shutdown=False)
+    assert not shown
+
+
+@pytest.mark.parametrize(
+    ("bug", "stop"), [("none", "1"), ("none", "143"), ("none", "255"), ("status-1", "0")]
+)
+def test_usual_exit_status_passes(server, shown, bug, stop):
+    check_server(server(bug, stop=stop), ADDRESS, HOSTILE)
+    assert not shown
+
+
+def test_serving_ignores_failed_shutdown(server):
+    with serving(server("abort"), ADDRESS) as process:
+        assert attack(ADDRESS, HOSTILE, patience=DEADLINE) == "served"
+    assert process.returncode < 0
+
+
+@pytest.mark.parametrize(("stop", "sanitizer"), [("abort", ASAN), ("example", TSAN)])
+def test_broken_shutdown_warns_once(server, shown, tmp_path, stop, sanitizer):
+    command = counted(server(stop=stop, sanitizer=sanitizer), tmp_path / "starts")
+
+    @few
+    @given(st.integers(0, 3))
+    def check(count):
+        check_server(command, ADDRESS, HOSTILE + count * (GETINFO,))
+
+    check()
+    [warning] = shown
+    assert "after SIGTERM are not checked" in str(warning.message)
+    assert warning.filename == __file__
+    assert (tmp_path / "starts").stat().st_size == 4 + 1
+
+
+def test_shutdown_warning_is_not_raised(server, shown):
+    warnings.simplefilter("error")
+    check_server(server(stop="abort"), ADDRESS, HOSTILE)
+    assert len(shown) == 1
+
+
+def test_occasional_shutdown_crash_fails(server, shown, tmp_path):
+    """The first baseline happens to crash too."""
+    starts = tmp_path / "starts"
+    choose = f'case $(wc -c < {starts}) in 3|5) stop=0;; *) stop=abort;; esac; exec "$@" $stop'
+    command = counted(["sh", "-c", choose, "sh", *server()[:-1]], starts)
+
+    @few
+    @given(st.integers(0, 3))
+    def check(_):
+        check_server(command, ADDRESS, HOSTILE)
+
+    with pytest.raises(ProgramFailed, match="at shutdown"):
+        check()
+
+
+def test_server_that_starts_only_once(server, tmp_path):
+    def once(command, lock):
+        return ["sh", "-c", f'mkdir {tmp_path / lock} && exec "$@"', "sh", *command]
+
+    check_server(once(server(stop="2"), "first"), ADDRESS, HOSTILE)
+    assert "SIGABRT at shutdown" in report_of(once(server("abort"), "second"))
+
+
+def test_memory_leaks_are_opt_in(server, shown, monkeypatch):
+    command = server("memory-leak", worker="none")
+    check_server(command, ADDRESS, HOSTILE)
+    monkeypatch.setenv("ASAN_OPTIONS", "symbolize=0:detect_leaks=1")
+    check_server(command, ADDRESS, HARMLESS)
+    if shown:
+        pytest.skip("LeakSanitizer does not work on this machine")
+    assert "LeakSanitizer: detected memory leaks" in report_of(command)
+
+
+@pytest.mark.extended
+@pytest.mark.slow
+@pytest.mark.skipif(not shutil.which("valgrind"), reason="valgrind is not installed")
+def test_valgrind_error_fails(server):
+    valgrind = ["valgrind", "-q", "--error-exitcode=1", "--undef-value-errors=no"]
+    assert "Invalid write" in report_of([*valgrind, *server("overflow", sanitizer=None)], timeout=DEADLINE)
+
+
+PYTHON_SERVER = f"""
+import signal, trio
+from votequorum_ipc.daemon import Service, open_server
+
+class Fragile(Service):
+    name = "votequorum"
+    divisor = 1
+
+    def process(self, client, message):
+        if message == {TRIGGER.data!r}:
+            self.divisor = 0
+        client.respond(message)
+
+async def main():
+    service = Fragile()
+    with trio.open_signal_receiver(signal.SIGTERM) as signals:
+        async with open_server() as server:
+            server.listen(service, {ADDRESS!r})
+            await anext(signals)
+    1 / service.divisor
+
+trio.run(main)
+"""
+
+
+@pytest.mark.extended
+@pytest.mark.slow
+def test_exception_at_shutdown_fails(monkeypatch):
+    monkeypatch.setattr(server_runs, "STOP_TIMEOUT", DEADLINE)
+    report = report_of([sys.executable, "-c", PYTHON_SERVER], probe=GETINFO.data, timeout=DEADLINE)
+    assert "uncaught exception at shutdown" in report
+    assert "ZeroDivisionError" in report
+
+
+@pytest.mark.parametrize(
+    ("bug", "sanitizer", "variable"), [("undefined", ASAN, "UBSAN_OPTIONS"), ("race", TSAN, "TSAN_OPTIONS")]
+)
+def test_halt_on_error_is_respected(server, shown, monkeypatch, bug, sanitizer, variable):
+    command = server(bug, sanitizer=sanitizer)
+    check_server(["env", f"{variable}=halt_on_error=0:symbolize=0", *command], ADDRESS, HOSTILE)
+    monkeypatch.setenv(variable, "halt_on_error=0:symbolize=0")
+    check_server(command, ADDRESS, HOSTILE)
+    assert not shown
+
+
+def test_spinning_server_delays_one_case(server, monkeypatch):
+    results = []
+    wait_until_idle = server_runs.wait_until_idle
+
+    def wait_briefly(pids, _timeout):
+        results.append(wait_until_idle(pids, 0.01))
+        return results[-1]
+
+    monkeypatch.setattr(server_runs, "wait_until_idle", wait_briefly)
+
+    @few
+    @given(st.integers(0, 3))
+    def check(_):
+        check_server(server("spin"), ADDRESS, HARMLESS, check_shutdown=False)
+
+    check()
+    assert results == [False]
+
+
+def test_failure_at_any_stage_is_not_flaky(server):
+    """hypothesis calls a test flaky if its failure comes from another line when it is repeated."""
+    commands = [server("overflow", worker="fork"), server("overflow"), server("abort")]
+
+    @few
+    @given(st.just(HOSTILE))
+    def check(steps):
+        commands.append(commands.pop(0))
+        check_server(commands[0], ADDRESS, steps)
+
+    with pytest.raises(ProgramFailed):
+        check()
+
+
+def reduced(monkeypatch, command, steps, **options):
+    """Return the shorter attack in the report, if hypothesis has no time to shrink."""
+    monkeypatch.setattr(runs, "SHRINK_LIMIT", 0)
+    monkeypatch.setattr(runs, "SLOW_SHRINK_LIMIT", 0)
+    monkeypatch.setattr(reduction, "REDUCTION_LIMIT", DEADLINE)
+
+    @few
+    @given(st.integers(0, 1))
+    def check(_):
+        check_server(command, ADDRESS, steps, **options)
+
+    with pytest.raises(ProgramFailed) as failure:
+        check()
+    for note in failure.value.__notes__:
+        if note.startswith("Shrinking ran out of time"):
+            return eval(note.partition("\n")[2], vars(cases))
+    return None
+
+
+@pytest.mark.parametrize(("bug", "worker"), [("overflow", "fork"), ("double-free", "thread")])
+def test_report_is_reduced(server, monkeypatch, bug, worker):
+    assert reduced(monkeypatch, server(bug, worker=worker), (*HARMLESS, TRIGGER, GETINFO)) == HOSTILE
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("bug", ["file-leak", pytest.param("hang", marks=pytest.mark.extended)])
+def test_leak_or_hang_is_reduced(server, monkeypatch, bug):
+    monkeypatch.setattr(reduction, "_HANG_TIMEOUT", 0.5)  # The machine may be busy.
+    command = server(bug, stop="default")
+    assert reduced(monkeypatch, command, (*HOSTILE, TRIGGER), check_leaks=True, timeout=0.5) == HOSTILE
+
+
+@pytest.mark.extended
+@pytest.mark.slow
+def test_slow_request_is_not_a_hang(server):
+    """With the short timeout, the slow request is enough."""
+    check = server_runs.ServerCheck(server("hang"), ADDRESS, None, DEADLINE, False, True)
+    hang = "is running, but another client was not served (not answered)"
+    steps = (CONNECT, TRIGGER, SLOW)
+    run = runs.Run(15, is_reported=True, timed_out=True)
+    assert TRIGGER in reduction.reduce_attack(check, steps, server_runs.Failure(hang, hang, ""), run)

@@ -1,0 +1,164 @@
+"""Configure the sanitizers of a program under test, and find their reports in its output.
+
+An exit status doesn't reveal every report. A child process or a client in a pipeline aborts on its own, and a
+server can be stopped before the thread that is reporting has aborted it.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import IO, Final
+
+from .processes import printable_lines
+
+THREAD_SANITIZER: Final = "ThreadSanitizer"
+
+THREAD_SANITIZER_STATUS: Final = 66
+"""The exit status of a program that has continued after a report of ThreadSanitizer."""
+
+_ADDRESS_SANITIZER: Final = "AddressSanitizer"
+
+_UBSAN_SUPPRESSIONS: Final = Path(__file__).with_name("ubsan.supp")
+
+_OPTIONS: Final = {
+    # By default, AddressSanitizer exits with status 1, which looks like a handled error.
+    "ASAN_OPTIONS": "abort_on_error=1:detect_leaks=0",
+    # By default, UndefinedBehaviorSanitizer lets the program continue.
+    "UBSAN_OPTIONS": f'abort_on_error=1:halt_on_error=1:suppressions="{_UBSAN_SUPPRESSIONS}"',
+}
+
+_VARIABLES: Final = {
+    "ASAN_OPTIONS": _ADDRESS_SANITIZER,
+    "MSAN_OPTIONS": "MemorySanitizer",
+    "TSAN_OPTIONS": THREAD_SANITIZER,
+    "UBSAN_OPTIONS": "UndefinedBehaviorSanitizer",
+}
+
+_HEADINGS: Final = {
+    _ADDRESS_SANITIZER: re.compile(rb"==ERROR: AddressSanitizer"),
+    "LeakSanitizer": re.compile(rb"==ERROR: LeakSanitizer"),
+    "MemorySanitizer": re.compile(rb"==(ERROR|WARNING): MemorySanitizer:"),
+    THREAD_SANITIZER: re.compile(rb"WARNING: ThreadSanitizer: .*\(pid=|==ERROR: ThreadSanitizer"),
+    # Other programs print "runtime error" too, so we require a location, which may be followed by color
+    # codes. We ignore alignment, in case a wrapper has replaced the options that name ubsan.supp.
+    "UndefinedBehaviorSanitizer": re.compile(
+        rb"(:\d+:\d+|<unknown>|\+0x[0-9a-f]+\)):(\x1b\[\d+m)* runtime error: (?!.*misaligned address)"
+    ),
+}
+"""Matches the first line of each sanitizer's reports."""
+
+_ABORTING: Final = re.compile(rb"==ABORTING")
+"""Matches the last line of an AddressSanitizer report from which the process can't recover."""
+
+_VALGRIND_HEADING: Final = re.compile(rb"==\d+== .*\n==\d+== +at 0x")
+
+_SETTING: Final = re.compile(r"(?P<variable>\w+_OPTIONS)=|halt_on_error=(?P<value>\w+)")
+
+_BLOCK_SIZE: Final = 1 << 20
+_MAX_HEADING_SIZE: Final = 1 << 12
+_MAX_REPORT_SIZE: Final = 1 << 16
+_MAX_REPORT_LINES: Final = 40
+
+
+@dataclass(frozen=True)
+class Report:
+    """The first error that a sanitizer or valgrind has reported."""
+
+    tool: str
+    text: str
+    """The start of the report, with control characters escaped."""
+
+    @property
+    def description(self) -> str:
+        return f"had an error that {self.tool} reported"
+
+    def is_shown_in(self, excerpt: str) -> bool:
+        return self.text.partition("\n")[0] in excerpt
+
+
+def sanitizer_environment(*, symbolize: bool) -> dict[str, str]:
+    """Return the environment for a program under test.
+
+    Symbolizing a stack trace can take ten times as long as the rest of a case.
+    """
+    environment = dict(os.environ)
+    # Suppressions only match symbolized frames.
+    symbolize |= any("suppressions=" in environment.get(name, "") for name in [*_OPTIONS, "LSAN_OPTIONS"])
+    for variable, defaults in _OPTIONS.items():
+        # Later options take precedence.
+        environment[variable] = f"{defaults}:symbolize={int(symbolize)}:{os.environ.get(variable, '')}"
+    # ThreadSanitizer has built-in suppressions, so it keeps its symbols. By default, it sleeps for a second
+    # at exit, and we would kill the server in the meantime.
+    environment["TSAN_OPTIONS"] = f"atexit_sleep_ms=0:{os.environ.get('TSAN_OPTIONS', '')}"
+    return environment
+
+
+def tolerated_sanitizers(
+    command: Iterable[str | os.PathLike[str]], environment: Mapping[str, str]
+) -> set[str]:
+    """Return the sanitizers for which the user has set `halt_on_error=0`.
+
+    The command can override the environment, as in `env UBSAN_OPTIONS=halt_on_error=0 ./client`.
+    """
+    inherited = [f"{variable}={environment.get(variable, '')}" for variable in _VARIABLES]
+    halts = {}
+    for word in [*inherited, *command]:
+        variable = None
+        for setting in _SETTING.finditer(os.fsdecode(word)):
+            if setting["variable"]:
+                variable = setting["variable"]
+            else:
+                halts[variable] = setting["value"] not in ("0", "no", "false")
+    return {sanitizer for variable, sanitizer in _VARIABLES.items() if not halts.get(variable, True)}
+
+
+def sanitizer_report(output: IO[bytes], tolerated: set[str]) -> Report | None:
+    """Return the first report in a program's output, except for those of the tolerated sanitizers."""
+    # AddressSanitizer ignores `halt_on_error=0` unless the program was compiled with -fsanitize-recover.
+    if _ADDRESS_SANITIZER in tolerated and _search(output, _ABORTING) is not None:
+        tolerated = tolerated - {_ADDRESS_SANITIZER}
+    found = []
+    for sanitizer, heading in _HEADINGS.items():
+        if sanitizer not in tolerated and (offset := _search(output, heading)) is not None:
+            found.append((offset, sanitizer))
+    if not found:
+        return None
+    offset, sanitizer = min(found)
+    return Report(sanitizer, _report_text(output, offset))
+
+
+def valgrind_report(output: IO[bytes]) -> Report | None:
+    """Return valgrind's first report. Only the exit status shows whether the user counts it as an error."""
+    offset = _search(output, _VALGRIND_HEADING)
+    if offset is None:
+        return None
+    return Report("valgrind", _report_text(output, offset))
+
+
+def _search(output: IO[bytes], pattern: re.Pattern[bytes]) -> int | None:
+    """Return the offset of the first match. The output may be huge, and the program may still be writing."""
+    for start in range(0, os.fstat(output.fileno()).st_size, _BLOCK_SIZE):
+        match = pattern.search(os.pread(output.fileno(), _BLOCK_SIZE + _MAX_HEADING_SIZE, start))
+        if match and match.start() < _BLOCK_SIZE:
+            return start + match.start()
+    return None
+
+
+def _report_text(output: IO[bytes], offset: int) -> str:
+    """Return the lines from the one that contains `offset` to the report's summary."""
+    start = max(0, offset - _MAX_HEADING_SIZE)
+    data = os.pread(output.fileno(), _MAX_REPORT_SIZE, start)
+    line_start = data.rfind(b"\n", 0, offset - start) + 1
+    lines: list[str] = []
+    for line in printable_lines(data[line_start:].decode(errors="replace")):
+        if len(lines) == _MAX_REPORT_LINES:
+            lines.append("[...]")
+            break
+        lines.append(line)
+        if line.startswith("SUMMARY: "):
+            break
+    return "\n".join(lines)

@@ -1,0 +1,254 @@
+"""Start a server, attack it, stop it, and decide whether it has failed.
+
+Anything that goes wrong before we send SIGTERM is a failure. Later, the attack may not be to blame: with the
+signal handler of libqb's example, ThreadSanitizer reports an error at every shutdown. So we compare a failed
+shutdown with a *baseline*, a run in which only well-behaved clients connect.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import enum
+import os
+import signal
+import subprocess
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import IO, Final
+
+from .._process.procfs import listed_descendants
+from ..strategies.steps import HONEST_SIZE, Connect, Step
+from .attacker import SERVED, Attacker, attack_with
+from .command import STOP_TIMEOUT, Command, started_server
+from .descendants import wait_until_idle
+from .leaks import find_leak, held_resources
+from .processes import (
+    describe_exit,
+    died_of_exception,
+    environment_of,
+    output_excerpt,
+    output_text,
+    wait_for_exit,
+)
+from .runs import Run
+from .sanitizers import (
+    THREAD_SANITIZER,
+    THREAD_SANITIZER_STATUS,
+    Report,
+    sanitizer_environment,
+    sanitizer_report,
+    tolerated_sanitizers,
+    valgrind_report,
+)
+
+_EXIT_TIMEOUT: Final = 1.0
+"""Seconds to wait for the exit status of a server that has stopped responding."""
+
+_IDLE_TIMEOUT: Final = 2.0
+"""Seconds to wait for a server's threads and children to finish their work, which may be a report."""
+
+_TERMINATED: Final = (-signal.SIGTERM, 128 + signal.SIGTERM)
+"""The exit statuses of a server that SIGTERM has ended. The second follows the shell's convention."""
+
+
+class Stage(enum.Enum):
+    """When a failure has occurred."""
+
+    SERVING = enum.auto()
+    SHUTDOWN = enum.auto()
+
+
+@dataclass(frozen=True)
+class Failure:
+    """What has gone wrong in one run of a server."""
+
+    description: str
+    """A phrase that follows the server's name, such as "was killed by SIGSEGV"."""
+    kind: str
+    """What stays the same if fewer steps cause the same failure."""
+    output: str
+    """The relevant part of the server's output."""
+    stage: Stage = Stage.SERVING
+    is_only_status: bool = False
+    """True if the only sign is an unusual exit status, which may be this server's response to SIGTERM."""
+
+
+@dataclass
+class ServerCheck:
+    """The arguments of `check_server` that apply to every run."""
+
+    command: Command
+    address: str
+    probe: bytes | None
+    timeout: float
+    check_leaks: bool
+    check_shutdown: bool
+    failed_baseline: Failure | None = None
+    """Set if we have ignored a failed shutdown, because the baseline fails too."""
+
+    def run(self, steps: Sequence[Step], run: Run) -> Failure | None:
+        """Run the steps against a new server. Return None if it has passed."""
+        __tracebackhide__ = True
+        services = sorted({step.service for step in steps if isinstance(step, Connect)})
+        failure = self._run_once(services, steps, run, check_leaks=self.check_leaks)
+        key = ("baseline", repr(self.command))
+        if failure is None:
+            if run.memory.get(key) is not None:
+                del run.memory[key]  # The server only fails at some shutdowns, so that was bad luck.
+            return None
+        if failure.stage is Stage.SERVING:
+            return failure
+
+        if key not in run.memory:
+            run.memory[key] = self._run_baseline(services, steps, run)
+        baseline: Failure | None = run.memory[key]
+        if baseline is None:
+            return failure
+        if baseline.stage is Stage.SERVING:
+            # There is no shutdown to compare with, so an exit status proves nothing.
+            return None if failure.is_only_status else failure
+        if baseline.is_only_status:
+            return None if failure.kind == baseline.kind else failure
+        self.failed_baseline = baseline
+        return None
+
+    def _run_baseline(self, services: list[str], steps: Sequence[Step], run: Run) -> Failure | None:
+        # The first `Connect` selects the service of the well-behaved client.
+        connects = [replace(step, max_msg_size=HONEST_SIZE) for step in steps if isinstance(step, Connect)]
+        # Without symbols, a sanitizer would report errors that the user has suppressed.
+        baseline_run = Run(self.timeout, is_reported=True, memory=run.memory)
+        try:
+            return self._run_once(services, connects[:1], baseline_run, check_leaks=False)
+        except (RuntimeError, TimeoutError) as error:
+            # For example, the first run has left a lock file behind.
+            return Failure(str(error), "no baseline", "")
+
+    def _run_once(
+        self, services: list[str], steps: Sequence[Step], run: Run, *, check_leaks: bool
+    ) -> Failure | None:
+        __tracebackhide__ = True
+        environment = sanitizer_environment(symbolize=run.is_reported)
+        with started_server(self.command, self.address, services or None, environment) as (process, output):
+            server = _Server(process, output, run)
+            before = held_resources(process.pid) if check_leaks else None
+            verdict = self._attack(steps, run)
+            if verdict == SERVED and before is not None:
+
+                def repeat() -> bool:
+                    nonlocal verdict
+                    verdict = self._attack(steps, run)
+                    return verdict == SERVED
+
+                if leak := find_leak(process.pid, before, repeat, run.timeout):
+                    run.timed_out = True
+                    amounts = ", ".join(f"{count} x {kind}" for kind, count in sorted(leak.items()))
+                    return server.failure(f"leaks with each attack: {amounts}", kind=", ".join(sorted(leak)))
+            if verdict != SERVED:
+                return server.diagnose(verdict)
+            failure = server.inspect()
+            if failure is None and self.check_shutdown:
+                return server.stop()
+            return failure
+
+    def _attack(self, steps: Sequence[Step], run: Run) -> str:
+        """Like `attack`, but make sure that the steps have reached the server."""
+        __tracebackhide__ = True
+        # A correct server may refuse an unusual buffer size.
+        must_connect = any(isinstance(step, Connect) and step.max_msg_size == HONEST_SIZE for step in steps)
+        # A server may refuse clients while it starts. It is ready once it has served the well-behaved client.
+        for _ in range(2):
+            attacker = Attacker(self.address, step_timeout=run.timeout)
+            verdict = attack_with(attacker, self.address, steps, run.timeout, self.probe)
+            if verdict != SERVED or attacker.connection_count or not must_connect:
+                return verdict
+        raise RuntimeError(
+            f"the server at {self.address} refused every connection of the attack, so nothing was tested"
+        )
+
+
+class _Server:
+    """Examines a server's process and output after an attack."""
+
+    def __init__(self, process: subprocess.Popen[bytes], output: IO[bytes], run: Run) -> None:
+        self._process = process
+        self._output = output
+        self._run = run
+        # A wrapper may have changed the environment.
+        self._tolerated = tolerated_sanitizers([], os.environ | environment_of(process.pid))
+
+    def failure(self, description: str, *, kind: str | None = None) -> Failure:
+        """Describe a failure that isn't known from a report. There may be a report too."""
+        excerpt = output_excerpt(self._output)
+        report = self._report()
+        if report is None:
+            return Failure(description, kind or description, excerpt)
+        if not report.is_shown_in(excerpt):
+            excerpt = report.text
+        # Timing decides whether we notice a crash or its report first, so both must be of the same kind.
+        return Failure(description, report.tool, excerpt)
+
+    def diagnose(self, verdict: str) -> Failure:
+        """Find out why the server didn't serve the well-behaved client."""
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            self._process.wait(min(_EXIT_TIMEOUT, self._run.timeout))
+        if self._process.returncode is not None:
+            return self.failure(describe_exit(self._process.returncode))
+        self._run.timed_out = True
+        if not self._run.is_reported:
+            self._process.kill()  # Don't wait for a hung server to handle SIGTERM.
+        return self.failure(f"is running, but another client was not served ({verdict})")
+
+    def inspect(self) -> Failure | None:
+        """Look for a failure in a server that has served the well-behaved client."""
+        self._wait_until_idle([self._process.pid], Stage.SERVING)
+        status = self._process.poll()
+        if status is not None and status < 0 and status not in _TERMINATED:
+            return self.failure(describe_exit(status))
+        if report := self._report():
+            return _reported(report)
+        return None
+
+    def stop(self) -> Failure | None:
+        """Stop the server, and look for a failure in its shutdown."""
+        # Its children can't be found once it has exited.
+        pids = [self._process.pid, *listed_descendants(self._process.pid)]
+        self._process.terminate()
+        wait_for_exit(self._process, STOP_TIMEOUT)
+        self._wait_until_idle(pids, Stage.SHUTDOWN)
+        status = self._process.poll()
+        self._process.kill()
+        failure = self._shutdown_failure(status)
+        if failure is None:
+            return None
+        return replace(failure, description=f"{failure.description} at shutdown", stage=Stage.SHUTDOWN)
+
+    def _shutdown_failure(self, status: int | None) -> Failure | None:
+        if report := self._report():
+            return _reported(report)
+        if status is None or status == 0 or status in _TERMINATED:
+            return None
+        if status < 0:
+            return self.failure(describe_exit(status))
+        if report := valgrind_report(self._output):
+            return _reported(report)
+        if status == 1:
+            # As for a client, this status alone means a handled error.
+            if died_of_exception(status, output_text(self._output)):
+                return self.failure("died of an uncaught exception")
+            return None
+        if status == THREAD_SANITIZER_STATUS and THREAD_SANITIZER in self._tolerated:
+            return None
+        return replace(self.failure(describe_exit(status)), is_only_status=True)
+
+    def _report(self) -> Report | None:
+        return sanitizer_report(self._output, self._tolerated)
+
+    def _wait_until_idle(self, pids: list[int], stage: Stage) -> None:
+        # A server that spins delays only one of a test's cases.
+        key = ("never idle", stage)
+        if key not in self._run.memory and not wait_until_idle(pids, _IDLE_TIMEOUT):
+            self._run.memory[key] = True
+
+
+def _reported(report: Report) -> Failure:
+    return Failure(report.description, report.tool, report.text)
