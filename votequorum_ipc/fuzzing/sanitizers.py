@@ -29,6 +29,8 @@ _OPTIONS: Final = {
     "ASAN_OPTIONS": "abort_on_error=1:detect_leaks=0",
     # By default, UndefinedBehaviorSanitizer lets the program continue.
     "UBSAN_OPTIONS": f'abort_on_error=1:halt_on_error=1:suppressions="{_UBSAN_SUPPRESSIONS}"',
+    # By default, ThreadSanitizer sleeps for a second at exit, and we would kill a server in the meantime.
+    "TSAN_OPTIONS": "atexit_sleep_ms=0",
 }
 
 _VARIABLES: Final = {
@@ -86,14 +88,12 @@ def sanitizer_environment(*, symbolize: bool) -> dict[str, str]:
     Symbolizing a stack trace can take ten times as long as the rest of a case.
     """
     environment = dict(os.environ)
-    # Suppressions only match symbolized frames.
+    # Suppressions only match symbolized frames. ThreadSanitizer has built-in ones.
     symbolize |= any("suppressions=" in environment.get(name, "") for name in [*_OPTIONS, "LSAN_OPTIONS"])
     for variable, defaults in _OPTIONS.items():
+        needs_symbols = symbolize or variable == "TSAN_OPTIONS"
         # Later options take precedence.
-        environment[variable] = f"{defaults}:symbolize={int(symbolize)}:{os.environ.get(variable, '')}"
-    # ThreadSanitizer has built-in suppressions, so it keeps its symbols. By default, it sleeps for a second
-    # at exit, and we would kill the server in the meantime.
-    environment["TSAN_OPTIONS"] = f"atexit_sleep_ms=0:{os.environ.get('TSAN_OPTIONS', '')}"
+        environment[variable] = f"{defaults}:symbolize={int(needs_symbols)}:{os.environ.get(variable, '')}"
     return environment
 
 
