@@ -50,7 +50,13 @@ def helper(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize(
     "shell",
-    ["{}; true", "{} | cat", "while :; do {} >/dev/null 2>&1; done", "setsid {}; true", "({} &); sleep 600"],
+    [
+        "{}; true",
+        "{} | cat",
+        "while :; do {} >/dev/null 2>&1; done",
+        "setsid {}; true",
+        "({} &); exec sleep 600",
+    ],
     ids=["script", "pipeline", "loop", "session", "orphan"],
 )
 def test_hung_client_is_killed(helper, shell):

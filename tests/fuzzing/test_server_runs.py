@@ -213,7 +213,7 @@ def test_memory_leaks_are_opt_in(server, shown, monkeypatch):
 @pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("valgrind"), reason="valgrind is not installed")
 def test_valgrind_error_fails(server):
-    valgrind = ["valgrind", "-q", "--error-exitcode=1", "--undef-value-errors=no"]
+    valgrind = ["valgrind", "-q", "--error-exitcode=1"]
     assert "Invalid write" in report_of([*valgrind, *server("overflow", sanitizer=None)], timeout=DEADLINE)
 
 
