@@ -55,7 +55,8 @@ _HINTS: Final = {
     ),
     "setvotes NAME_NOT_FOUND": _NO_NODE,
     "setvotes INVALID_PARAM": (
-        "the cluster would lose quorum if node {nodeid} had {votes} votes; start more nodes first"
+        "the cluster would lose quorum if node {nodeid} had {votes} votes; start more nodes first. "
+        "With two_node, corosync also rejects a total of more than 3 votes"
     ),
     "trackstart EXIST": "tracking is already enabled on this handle",
     "trackstop NOT_EXIST": "tracking is not enabled on this handle",

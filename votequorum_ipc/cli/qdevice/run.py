@@ -68,7 +68,8 @@ def _parse_requirement(text: str) -> int | None:
 @click.option(
     "--master-wins",
     is_flag=True,
-    help="Make this node quorate whenever the device votes, regardless of other votes.",
+    help="Make this node quorate if the device votes on any member, regardless of other votes. "
+    "wait_for_all takes precedence.",
 )
 @click.option(
     "--leave-registered",
