@@ -168,10 +168,11 @@ def remedies_for_crash(directory: Path, text: str) -> list[str]:
 def test_remedies_for_late_vote(algorithm: str, seconds: float, tmp_path: Path) -> None:
     text = with_wait_for_all(qnetd_conf(sync_timeout=3000, algorithm=algorithm))
     assert remedies_for_crash(tmp_path, text) == [
-        "set timeout: 2000 in the device section, and restart corosync-qdevice after the reload",
-        f"set wait_for_all: 0, but a crash can still interrupt quorum for about {seconds} s",
+        "set timeout: 2000 in the device section; while all nodes are up, reload, "
+        "and then restart corosync-qdevice on each node",
+        f"set wait_for_all: 0; a crash can then still interrupt quorum for about {seconds} s",
         "use an ffsplit quorum device with one vote, and remove all other quorum options except the device's "
-        "timeouts, but a crash can still interrupt quorum for about 2.4 s",
+        "timeouts; a crash can then still interrupt quorum for about 2.4 s",
     ]
 
 

@@ -29,7 +29,7 @@ def test_quoted_error_messages_exist_in_source():
     assert [fragment for fragment in fragments if fragment not in strings] == []
 
 
-@pytest.mark.parametrize(("wait_for_all", "commands"), [(0, slice(0, 1)), (1, slice(1, 3))])
+@pytest.mark.parametrize(("wait_for_all", "commands"), [(0, slice(0, 2)), (1, slice(0, 2)), (0, slice(2, 3))])
 def test_rescue_restores_quorum(start_daemon: StartDaemon, wait_for_all: int, commands: slice) -> None:
     nodes = (Node(1), Node(2, "127.0.0.2"))
     daemon = start_daemon(Config(nodes=nodes, device=Device(), quorum={"wait_for_all": wait_for_all}))

@@ -86,7 +86,7 @@ def _remedy(description: str, result: Report) -> Remedy:
     for verdict in result.verdicts:
         if verdict._interruption:
             duration = describe_duration(result.config, verdict._interruption)
-            description += f", but a crash can still interrupt quorum {duration}"
+            description += f"; a crash can then still interrupt quorum {duration}"
     return Remedy(description, tuple(verdict.name for verdict in result.bad))
 
 
@@ -95,7 +95,8 @@ def _candidates(config: ClusterConfig, device: DeviceKind | None) -> list[_Candi
     candidates = []
     if config.device is not None and (timeout := lower_timeout(config, device)):
         remedy = (
-            f"set timeout: {timeout} in the device section, and restart corosync-qdevice after the reload"
+            f"set timeout: {timeout} in the device section; while all nodes are up, reload, "
+            "and then restart corosync-qdevice on each node"
         )
         faster = replace(config, device=replace(config.device, timeout=timeout))
         candidates.append(_Candidate(remedy, faster, device))

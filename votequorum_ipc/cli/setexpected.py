@@ -67,7 +67,10 @@ def _explain_difference(requested: int, info: NodeInfo) -> str:
         member_votes -= info.qdevice_votes
     text = f"corosync uses {info.node_expected_votes} instead of {requested}"
     if not info.qdevice_votes or info.node_expected_votes != member_votes + info.qdevice_votes:
-        return f"{text}; it doesn't lower the value if expected_votes_tracking or allow_downscale is set"
+        return (
+            f"{text}; either expected_votes_tracking or allow_downscale keeps the value from falling, "
+            "or another change came later"
+        )
     text += f", because it always expects the quorum device's {pluralize(info.qdevice_votes, 'vote')}"
     if member_votes < info.quorum or not info.quorate:
         text += "; quorum needs the device's vote"
