@@ -119,6 +119,11 @@ VARIETY = {
     "spare buffer": ("cmap", "get response", lambda fields: fields["value_len"] < len(fields["value"])),
     "IPv6": ("cfg", "get_node_addrs response", lambda fields: fields["family"] == socket.AF_INET6),
     "disabled link": ("cfg", "nodestatusget response", has_gap),
+    "skipped link number": (
+        "cfg",
+        "ringstatusget response",
+        lambda fields: fields["interface_count"] == 2 and fields["interfaces"][128:130] == b"2 ",
+    ),
     "NUL in name": ("cpg", "deliver_callback event", lambda fields: fields["group_name"].endswith("\0")),
 }
 

@@ -86,6 +86,16 @@ def test_long_list_shrinks_to_short(conforming):
     assert usual_size(messages, lambda frame: len(frame.fields["left_list"]) >= 2) == 2
 
 
+def test_failing_item_moves_to_front():
+    messages = valid(**TABLE)
+    assert (
+        usual_size(
+            messages, lambda frame: any(not nodeid and state for nodeid, state in frame.fields["node_list"])
+        )
+        == 1
+    )
+
+
 def test_any_input_shrinks():
     def is_cut(case):
         is_length = isinstance(case, AlmostValid) and case.lie is Lie.LENGTH

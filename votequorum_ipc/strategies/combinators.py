@@ -13,8 +13,7 @@ T = TypeVar("T")
 
 RARELY: Final = st.sampled_from([False, False, False, True])
 
-# hypothesis would read and parse the source code of a filter that is applied directly to `binary`.
-_NONCES: Final = st.builds(bytes, st.binary(min_size=8, max_size=8))
+_NONCES: Final = st.binary(min_size=8, max_size=8)
 _SALTS: Final = st.sampled_from(range(1024))
 
 

@@ -10,6 +10,7 @@ import ipaddress
 import itertools
 import socket
 import string
+import struct
 import sys
 from collections.abc import Collection, Iterable, Sequence
 from typing import Any, Final, TypeVar
@@ -21,7 +22,7 @@ from ..types import PROCESSOR_COUNT_MAX, QDEVICE_MAX_NAME_LEN, CpgReason, RingId
 from ..wire import cfg, cmap, cpg, setup
 from ..wire.cpg import MarCpgAddress
 from ..wire.fields import MarName
-from ..wire.parts import offset_of
+from ..wire.parts import offset_of, pieces
 from ..wire.values import NUMBERS
 from ..wire.votequorum import QUORUM_NOTIFICATION, NodeEntry
 from .boundaries import integers_between, lengths
@@ -226,15 +227,22 @@ _STATUSES_OFFSET: Final = offset_of(cfg.INTERFACES, "interface_status")
 
 @st.composite
 def interface_tables(draw: st.DrawFn) -> tuple[int, bytes]:
-    """Generate the number of links, and the arrays with their names and statuses."""
-    links = draw(st.lists(st.tuples(_ADDRESS_TEXTS, _LINK_SUMMARIES), max_size=cfg.MAX_INTERFACES))
+    """Generate the number of links, and the arrays with their names and statuses. Links may have gaps."""
+    count = draw(lengths(cfg.MAX_INTERFACES))
+    unused_number = draw(st.sampled_from([count, count, 1, 0]))
+    links = draw(st.lists(st.tuples(_ADDRESS_TEXTS, _LINK_SUMMARIES), min_size=1, max_size=3))
     table = bytearray(draw(_uninitialized(cfg.INTERFACES.sizeof())))
-    for number, (address, status) in enumerate(links):
-        name_start = number * cfg.INTERFACE_NAME_MAX_LEN
-        status_start = _STATUSES_OFFSET + number * cfg.INTERFACE_STATUS_MAX_LEN
-        for start, text in [(name_start, f"{number} {address}"), (status_start, status)]:
-            table[start : start + len(text) + 1] = text.encode() + b"\0"
-    return len(links), bytes(table)
+    for index in range(count):
+        address, status = links[index % len(links)]
+        number = index if index < unused_number else index + 1
+        _write_string(table, index * cfg.INTERFACE_NAME_MAX_LEN, f"{number} {address}")
+        _write_string(table, _STATUSES_OFFSET + index * cfg.INTERFACE_STATUS_MAX_LEN, status)
+    return count, bytes(table)
+
+
+def _write_string(buffer: bytearray, start: int, text: str) -> None:
+    raw = text.encode() + b"\0"
+    buffer[start : start + len(raw)] = raw
 
 
 @st.composite
@@ -249,6 +257,16 @@ def _enabled_links(draw: st.DrawFn) -> dict[str, Any]:
     }
 
 
+def _link_entry(link: dict[str, Any], old_data: bytes) -> bytes:
+    """Encode a link, with old data in the padding and after the end of each address."""
+    encoded = cfg.LINK_STATUS.build(link)
+    entry = bytearray(old_data)
+    for piece in pieces(cfg.LINK_STATUS, encoded):
+        used = slice(piece.start, piece.start + piece.used)
+        entry[used] = encoded[used]
+    return bytes(entry)
+
+
 _LINKS: Final = st.lists(st.none() | _enabled_links(), max_size=cfg.MAX_LINKS)
 
 
@@ -258,7 +276,8 @@ def link_tables(draw: st.DrawFn) -> tuple[int, bytes]:
     links = draw(_LINKS)
     is_reachable = any(link["connected"] for link in links if link)
     size = cfg.LINK_STATUS.sizeof()
-    entries = [cfg.LINK_STATUS.build(link) if link else bytes(size) for link in links]
+    old_data = draw(_uninitialized(size))
+    entries = [_link_entry(link, old_data) if link else bytes(size) for link in links]
     return int(is_reachable), b"".join(entries).ljust(cfg.MAX_LINKS * size, b"\0")
 
 
@@ -278,6 +297,7 @@ PROCESSES: Final = st.tuples(NODE_IDS, integers("L"))
 
 _PROCESS_LISTS: Final = values_of(named_fields(cpg.CONFCHG_CALLBACK)["member_list"])
 _LEFT_PROCESSES: Final = _often_empty(_PROCESS_LISTS)
+_PID_OFFSET: Final = offset_of(cpg.ADDRESS, "pid")
 _JOIN_REASONS: Final = (CpgReason.JOIN, CpgReason.NODEUP)
 _LEAVE_REASONS: Final = (CpgReason.LEAVE, CpgReason.NODEDOWN, CpgReason.PROCDOWN)
 
@@ -316,11 +336,14 @@ def group_changes(draw: st.DrawFn) -> tuple[tuple[MarCpgAddress, ...], ...]:
 
 @st.composite
 def member_tables(draw: st.DrawFn) -> tuple[int, bytes]:
-    """Generate the number of members, and their array. The reasons and unused entries are uninitialized."""
+    """Generate the number of members, and their array. Only their node ids and pids are initialized."""
     members = _distinct_processes(draw(_PROCESS_LISTS))
-    table = draw(_uninitialized(PROCESSOR_COUNT_MAX * cpg.ADDRESS.sizeof()))
-    used = b"".join(cpg.ADDRESS.build(member._asdict()) for member in members)
-    return len(members), used + table[len(used) :]
+    size = cpg.ADDRESS.sizeof()
+    table = bytearray(draw(_uninitialized(PROCESSOR_COUNT_MAX * size)))
+    for index, member in enumerate(members):
+        struct.pack_into("=I", table, index * size, member.nodeid)
+        struct.pack_into("=I", table, index * size + _PID_OFFSET, member.pid)
+    return len(members), bytes(table)
 
 
 def iterations() -> st.SearchStrategy[tuple[int, bytes]]:

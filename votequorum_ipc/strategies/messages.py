@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import construct as c
 from hypothesis import strategies as st
@@ -24,8 +24,6 @@ from .mutations import Lie, Site, mutation_sites
 from .printing import Printed
 from .services import Service, Services, is_built_in, resolve_services, select_names
 from .values import MAX_ITEMS, fields_of, fields_with, is_registered, named_fields
-
-T = TypeVar("T")
 
 MESSAGES: Final = {
     (service, str(layout)): layout for service, layouts in SERVICES.items() for layout in layouts
@@ -192,7 +190,8 @@ def valid(
         kinds: Which kinds of message to generate, such as `[Kind.REQUEST]`. By default, all kinds.
         messages: Only generate messages with these names, such as "getinfo response".
         conforming: Only generate messages that the specification allows, for a parser that interprets the
-            values. This doesn't affect declared services, or a layout with a registered strategy.
+            values. Its rules override a strategy that is registered for a field type, but not for a layout.
+            Declared services are generated as usual.
 
     Raises:
         ValueError: If a name is unknown, or no message matches.
@@ -262,13 +261,9 @@ def almost_valid(frame: st.SearchStrategy[Frame] | Services | None = None) -> st
     """
     if not isinstance(frame, st.SearchStrategy):
         frame = valid(services=frame)
-    return _without_near_copies(with_mutation(frame))
-
-
-def _without_near_copies(messages: st.SearchStrategy[T]) -> st.SearchStrategy[T]:
     # hypothesis's near-copies of an example almost always repeat its mutation. A test that assumes
     # `Lie.FIELD` only passes the health check for filters thanks to the simple examples of the warm-up.
-    return independent(messages, reject_repeats=True, keep_warm_up=True)
+    return independent(with_mutation(frame), reject_repeats=True, keep_warm_up=True)
 
 
 @st.composite
@@ -311,8 +306,7 @@ def frames(
     Call `bytes()` on a generated value to encode it. The arguments are the same as in `valid`.
     """
     valid_frames = valid(services=services, kinds=kinds, messages=messages)
-    mixed = st.one_of(valid_frames, with_mutation(valid_frames), arbitrary(services=services))
-    return _without_near_copies(mixed)
+    return st.one_of(valid_frames, with_mutation(valid_frames), arbitrary(services=services))
 
 
 def _header(id_: int, size: int) -> bytes:

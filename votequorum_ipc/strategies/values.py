@@ -335,7 +335,8 @@ def _containers(field: c.Construct, path: str, max_items: int) -> st.SearchStrat
         case c.Sequence():
             return _sequences(field, path, max_items)
         case c.Array(count=int(count)):
-            return _lists(field.subcon, _values(field.subcon, f"{path}[]", FEW_ITEMS), st.just(count), list)
+            items = _values(field.subcon, f"{path}[]", FEW_ITEMS)
+            return _lists(field.subcon, items, st.just(count), count, list)
         case CountedField() | c.GreedyRange():
             return _any_length(field, path, max_items)
     if field is c.GreedyBytes:
@@ -501,12 +502,12 @@ def _any_length(field: c.Construct, path: str, max_items: int) -> st.SearchStrat
     max_items = min(max_items, max(FEW_ITEMS, _MAX_FIELD_BYTES // item_size))
     # The program knows nothing of `MAX_ITEMS`, and lists of that length take the most time to encode.
     sizes = lengths(max_items, favor_limit=max_items < MAX_ITEMS)
-    return _lists(field.subcon, _values(field.subcon, f"{path}[]", FEW_ITEMS), sizes, list)
+    return _lists(field.subcon, _values(field.subcon, f"{path}[]", FEW_ITEMS), sizes, max_items, list)
 
 
 def lists_of(item: c.Construct, max_items: int, path: str = "") -> st.SearchStrategy[tuple[Any, ...]]:
     """Generate the values of a `ListOf` field, with up to `max_items` items."""
-    return _lists(item, _values(item, f"{path}[]", FEW_ITEMS), lengths(max_items), tuple)
+    return _lists(item, _values(item, f"{path}[]", FEW_ITEMS), lengths(max_items), max_items, tuple)
 
 
 @st.composite
@@ -515,14 +516,15 @@ def _lists(
     item: c.Construct,
     items: st.SearchStrategy[Any],
     sizes: st.SearchStrategy[int],
+    max_size: int,
     container: Callable[[list[Any]], Any],
 ) -> Any:
+    # Every size takes the same draws, so that shrinking the size doesn't shift the draws that follow.
     size = draw(sizes)
-    # All lists start with the same draws, even empty ones. Otherwise, shrinking would shift the later draws.
     period, step = draw(_REPETITIONS)
-    first = [draw(items)]
-    while len(first) < min(size, _MAX_PATTERN):
-        first.append(draw(items))
+    first = [draw(items) for _ in range(min(max_size, _MAX_PATTERN))]
+    # hypothesis moves the simplest draws to the front. Reversed, the item that matters starts the list.
+    first.reverse()
     if size <= _MAX_PATTERN:
         return container(first[:size])
     vary = numbering(item)
