@@ -19,13 +19,13 @@ def sent(attack_cases):
 
 @pytest.mark.extended
 def test_list_lengths_include_boundary_values():
-    lists = sample(values_of(ListOf("n", c.Int8un, most=70)), 400)
+    lists = sample(values_of(ListOf("n", c.Int8un, most=70)), 2000)
     assert {15, 16, 17, 31, 32, 33, 63, 64, 65, 69, 70} <= set(map(len, lists))
 
 
 def test_longest_list_is_common():
-    lists = sample(values_of(ListOf("n", c.Int8un, most=384)), 300)
-    assert sum(len(items) == 384 for items in lists) > 30
+    lists = sample(values_of(ListOf("n", c.Int8un, most=384)), 1000)
+    assert sum(len(items) == 384 for items in lists) > 70
 
 
 def test_payload_often_ends_with_nul():

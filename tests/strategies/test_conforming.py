@@ -22,6 +22,9 @@ from votequorum_ipc.strategies.cases import Frame, Reply, SendEvent
 from votequorum_ipc.strategies.messages import MESSAGES
 from votequorum_ipc.wire import Kind
 
+# `find` prints the example that it has found, which can hold 16 KiB.
+pytestmark = pytest.mark.filterwarnings("ignore:Generating overly large repr")
+
 SEARCH = settings(
     max_examples=10_000, phases=[Phase.generate], database=None, derandomize=True, deadline=None
 )
