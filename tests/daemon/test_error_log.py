@@ -89,6 +89,15 @@ async def test_error_in_connected_is_logged(logged):
     assert logged() == [InvalidParam]
 
 
+async def test_decoding_in_connected_is_logged(logged):
+    class Greeting(Adder):
+        def connected(self, client):
+            SUM.decode(b"")
+
+    await call(Greeting(), OVERFLOW)
+    assert logged() == [MessageError]
+
+
 async def test_handled_error_is_not_logged(logged):
     class Catching(Adder):
         def process(self, client, message):

@@ -13,6 +13,13 @@ from .service import Service
 _log = logging.getLogger(__name__)
 
 
+def is_malformed_request(error: Exception) -> bool:
+    """Return whether an exception from `process` only means that a request couldn't be decoded."""
+    # `Service.process` only passes on well-formed requests. An override has to decode the others too.
+    codes = [frame.f_code for frame, _ in traceback.walk_tb(error.__traceback__)]
+    return isinstance(error, MessageError) and Service.process.__code__ not in codes
+
+
 class ErrorLog:
     """Logs each error of a service at ERROR once, and then at DEBUG, so that no client can fill the log."""
 
@@ -23,10 +30,6 @@ class ErrorLog:
     def record(self, client: ServerConnection, error: Exception) -> None:
         """Log an exception that a method of the service has raised."""
         lines = frozenset((frame.f_code, line) for frame, line in traceback.walk_tb(error.__traceback__))
-        # `Service.process` only passes on well-formed requests. An override has to decode the others too.
-        is_routed = any(code is Service.process.__code__ for code, _ in lines)
-        if isinstance(error, MessageError) and not is_routed:
-            return
         origin = (type(error), lines)
         level = logging.DEBUG if origin in self._seen else logging.ERROR
         self._seen.add(origin)

@@ -33,7 +33,7 @@ from ..ring.sockets import Credentials, send_all
 from ..wire.setup import CONNECTION_RESPONSE
 from .admission import Admission
 from .connection import ServerConnection
-from .error_log import ErrorLog
+from .error_log import ErrorLog, is_malformed_request
 from .gate import Gate
 from .handshake import accepted, receive_request
 from .limits import BACKLOG, HANDSHAKE_SECONDS, MAX_HANDSHAKES
@@ -226,7 +226,8 @@ class Listener:
         try:
             process(connection, message)
         except CsError as error:
-            self._errors.record(connection, error)
+            if not is_malformed_request(error):
+                self._errors.record(connection, error)
             raise
 
     def _is_paused_for(self, connection: ServerConnection) -> bool:
