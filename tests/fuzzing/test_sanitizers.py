@@ -6,7 +6,8 @@ import tempfile
 
 import pytest
 
-from votequorum_ipc.fuzzing import ProgramFailed, check_client, sanitizers
+from harness.waiting import DEADLINE
+from votequorum_ipc.fuzzing import ProgramFailed, check_client, checks, sanitizers
 from votequorum_ipc.strategies.cases import Frame, Reply, ServerScript
 from votequorum_ipc.wire import votequorum
 
@@ -95,6 +96,16 @@ def test_wrapper_does_not_hide_a_report(c_client, host, shell):
         with pytest.raises(ProgramFailed, match="UndefinedBehaviorSanitizer reported") as failure:
             check_client(wrapped("integer-overflow"), MANY_VOTES)
     assert "signed integer overflow" in failure.value.__notes__[0]
+
+
+def test_report_of_orphan_is_awaited(monkeypatch):
+    """The child is still computing when its parent exits."""
+    monkeypatch.setattr(checks, "_CHILDREN_TIMEOUT", DEADLINE)
+    child = f"i=0; while [ $i -lt 100000 ]; do i=$((i + 1)); done; echo {shlex.quote(ASAN)}"
+    with pytest.raises(ProgramFailed, match="AddressSanitizer"):
+        check_client(
+            ["sh", "-c", f"({child}) &"], ServerScript(), address=f"@sanitizers-{os.getpid()}-{{service}}"
+        )
 
 
 def test_client_may_continue_after_a_report(c_client, host, monkeypatch):

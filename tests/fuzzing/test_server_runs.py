@@ -209,6 +209,16 @@ def test_memory_leaks_are_opt_in(server, shown, monkeypatch):
     assert "LeakSanitizer: detected memory leaks" in report_of(command)
 
 
+def test_usual_leak_hides_no_crash(server, shown, monkeypatch):
+    monkeypatch.setenv("ASAN_OPTIONS", "symbolize=0:detect_leaks=1")
+    command = server("double-free", worker="none", stop="leak")
+    check_server(command, ADDRESS, HARMLESS)
+    if not any("LeakSanitizer reported" in str(warning.message) for warning in shown):
+        pytest.skip("LeakSanitizer does not work on this machine")
+    assert "attempting double-free" in report_of(command)
+    assert "memory leaks are not checked" in str(shown[0].message)
+
+
 @pytest.mark.extended
 @pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("valgrind"), reason="valgrind is not installed")

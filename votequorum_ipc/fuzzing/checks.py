@@ -15,10 +15,17 @@ from typing import IO, Final
 from ..strategies import Frame, ServerScript
 from ..strategies.steps import Step
 from .command import Command
-from .descendants import kill_with_descendants
+from .descendants import kill_with_descendants, wait_for_orphans
 from .pauses import Patience, patience_for, remember_pause
 from .processes import describe_exit, died_of_exception, output_excerpt, output_text, wait_for_exit
-from .sanitizers import Report, sanitizer_environment, sanitizer_report, tolerated_sanitizers, valgrind_report
+from .sanitizers import (
+    LEAK_SANITIZER,
+    Report,
+    sanitizer_environment,
+    sanitizer_report,
+    tolerated_sanitizers,
+    valgrind_report,
+)
 from .server import IDLE_TIMEOUT, running_server
 
 # isort: split
@@ -33,6 +40,9 @@ from .server_runs import ServerCheck
 
 _CLIENT_TIMEOUT: Final = 15.0
 """The default `timeout` of `check_client`. If there is no timeout, a healthy run still ends after this."""
+
+_CHILDREN_TIMEOUT: Final = 2.0
+"""Seconds to wait for the busy children of a client that has exited."""
 
 _warned: set[tuple[str, str]] = set()
 """The command and the problem of each warning that a generated case has caused."""
@@ -89,7 +99,7 @@ def check_server(
             exception, or an unusual exit status. The usual ones are 0, 1 unless valgrind has reported an
             error, 143, and the status after a run with only well-behaved clients. If the shutdown fails
             after such a run too, the check passes with a `RuntimeWarning`, which is never raised as an
-            exception.
+            exception. If that run only leaks memory, only leaks are ignored.
 
     Raises:
         ProgramFailed: If the server crashed, hung, leaked, refused the well-behaved client or failed at
@@ -122,12 +132,18 @@ def check_server(
 
 
 def _warn_if_shutdown_is_unchecked(server: ServerCheck) -> None:
-    if server.failed_baseline is not None:
-        _warn(
-            server.command,
-            f"{server.failed_baseline.description} even without an attack, so crashes, exit statuses and "
-            "reports after SIGTERM are not checked; fix its shutdown, or pass check_shutdown=False",
-        )
+    baseline = server.failed_baseline
+    if baseline is None:
+        return
+    if baseline.kind == LEAK_SANITIZER:
+        unchecked = "memory leaks"
+    else:
+        unchecked = "crashes, exit statuses and reports after SIGTERM"
+    _warn(
+        server.command,
+        f"{baseline.description} even without an attack, so {unchecked} are not checked; "
+        "fix its shutdown, or pass check_shutdown=False",
+    )
 
 
 def check_client(
@@ -156,7 +172,8 @@ def check_client(
     The check also fails if the client's output contains a sanitizer's report, whatever its exit status. To
     accept a sanitizer's reports, set `halt_on_error=0` in its variable, such as `UBSAN_OPTIONS`.
 
-    Before the check raises `ProgramFailed`, it kills the processes that the command has started.
+    Before the check raises `ProgramFailed`, it kills the processes that the command has started. It can't
+    find one that has lost its parent and has redirected both stdout and stderr.
 
     Args:
         command: The client program and its arguments. The client must exit once it is disconnected.
@@ -269,6 +286,7 @@ def _run_client(
                         returncode = wait_for_exit(process, run.timeout)
 
         run.timed_out = returncode is None
+        _wait_for_children([stdout, stderr], run)
         report = _find_report(command, returncode, [stderr, stdout])
         error: Exception
         if returncode is None:
@@ -292,6 +310,16 @@ def _run_client(
             kill_with_descendants(process, [stdout, stderr])
         _add_notes(error, _excerpt(returncode, report, [stdout, stderr]), is_healthy_run)
         raise error
+
+
+def _wait_for_children(outputs: list[IO[bytes]], run: Run) -> None:
+    """Wait for the children that have outlived a client, because one of them may be about to report."""
+    # A child that spins delays only one of a test's cases.
+    key = "children never idle"
+    if run.timed_out or key in run.memory:
+        return
+    if not wait_for_orphans(outputs, _CHILDREN_TIMEOUT):
+        run.memory[key] = True
 
 
 def _exit_problem(

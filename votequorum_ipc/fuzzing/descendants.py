@@ -29,6 +29,11 @@ _MAX_SCANS: Final = 10
 """A process that we may not signal can keep forking, so the search for descendants needs a limit."""
 
 
+def wait_for_orphans(outputs: Collection[IO[bytes]], timeout: float) -> bool:
+    """Wait until the processes that still write to these files are idle. Return False on timeout."""
+    return not has_own_proc() or wait_until_idle(_writers(outputs), timeout)
+
+
 def wait_until_idle(pids: Collection[int], timeout: float) -> bool:
     """Wait until no thread of these processes or their descendants is busy. Return False on timeout."""
     # Look twice, because a thread can wake one that we have already seen, and then go to sleep.

@@ -15,6 +15,7 @@ from typing import IO, Final
 
 from .processes import printable_lines
 
+LEAK_SANITIZER: Final = "LeakSanitizer"
 THREAD_SANITIZER: Final = "ThreadSanitizer"
 
 THREAD_SANITIZER_STATUS: Final = 66
@@ -42,7 +43,7 @@ _VARIABLES: Final = {
 
 _HEADINGS: Final = {
     _ADDRESS_SANITIZER: re.compile(rb"==ERROR: AddressSanitizer"),
-    "LeakSanitizer": re.compile(rb"==ERROR: LeakSanitizer"),
+    LEAK_SANITIZER: re.compile(rb"==ERROR: LeakSanitizer"),
     "MemorySanitizer": re.compile(rb"==(ERROR|WARNING): MemorySanitizer:"),
     THREAD_SANITIZER: re.compile(rb"WARNING: ThreadSanitizer: .*\(pid=|==ERROR: ThreadSanitizer"),
     # Other programs print "runtime error" too, so we require a location, which may be followed by color

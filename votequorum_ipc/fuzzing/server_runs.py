@@ -32,6 +32,7 @@ from .processes import (
 )
 from .runs import Run
 from .sanitizers import (
+    LEAK_SANITIZER,
     THREAD_SANITIZER,
     THREAD_SANITIZER_STATUS,
     Report,
@@ -109,6 +110,9 @@ class ServerCheck:
             return None if failure.is_only_status else failure
         if baseline.is_only_status:
             return None if failure.kind == baseline.kind else failure
+        # LeakSanitizer runs last, so a baseline that leaks has survived the rest of its shutdown.
+        if baseline.kind == LEAK_SANITIZER and failure.kind != LEAK_SANITIZER and not failure.is_only_status:
+            return failure
         self.failed_baseline = baseline
         return None
 
@@ -129,7 +133,7 @@ class ServerCheck:
         __tracebackhide__ = True
         environment = sanitizer_environment(symbolize=run.is_reported)
         with started_server(self.command, self.address, services or None, environment) as (process, output):
-            server = _Server(process, output, run)
+            server = _Server(self.command, process, output, run)
             before = held_resources(process.pid) if check_leaks else None
             verdict = self._attack(steps, run)
             if verdict == SERVED and before is not None:
@@ -169,12 +173,14 @@ class ServerCheck:
 class _Server:
     """Examines a server's process and output after an attack."""
 
-    def __init__(self, process: subprocess.Popen[bytes], output: IO[bytes], run: Run) -> None:
+    def __init__(
+        self, command: Command, process: subprocess.Popen[bytes], output: IO[bytes], run: Run
+    ) -> None:
         self._process = process
         self._output = output
         self._run = run
         # A wrapper may have changed the environment.
-        self._tolerated = tolerated_sanitizers([], os.environ | environment_of(process.pid))
+        self._tolerated = tolerated_sanitizers(command, os.environ | environment_of(process.pid))
 
     def failure(self, description: str, *, kind: str | None = None) -> Failure:
         """Describe a failure that isn't known from a report. There may be a report too."""

@@ -2,7 +2,7 @@
  *
  * WORKER  "thread", "fork" (a child for each job) or "prefork" (one child for all jobs).
  * BUG     What setexpected triggers, or "none".
- * STOP    The response to SIGTERM: "default", "example" (as in libqb's example), "abort", or an exit status.
+ * STOP    The response to SIGTERM: "default", "example" (as in libqb's example), "abort", "leak", or an exit status.
  */
 #include <fcntl.h>
 #include <poll.h>
@@ -168,6 +168,8 @@ int main(int argc, char **argv) {
 
     if (IS(stop, "abort") || (was_triggered && IS(bug, "abort"))) abort();
     free(cache);
+    if (IS(stop, "leak"))
+        for (int count = 0; count < 9; count++) cache = malloc(size);
     if (was_triggered && strncmp(bug, "status-", 7) == 0) return atoi(bug + 7);
     return atoi(stop);
 }
