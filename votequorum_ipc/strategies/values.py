@@ -528,8 +528,7 @@ def _lists(
     if size <= _MAX_PATTERN:
         return container(first[:size])
     vary = numbering(item)
-    repeats = [vary(first[index % period], index * step) for index in range(period, size)]
-    return container(first[:period] + repeats)
+    return container([vary(first[index % period], index * step) for index in range(size)])
 
 
 @st.composite
