@@ -4,6 +4,8 @@ The program stays in our process group and session, so that it keeps the termina
 therefore have to find its descendants through /proc.
 """
 
+# ruff: noqa: PTH115, PTH116, PTH208 - each client case scans /proc, and pathlib would double the cost
+
 from __future__ import annotations
 
 import contextlib
@@ -88,17 +90,17 @@ def _members(process: subprocess.Popen[bytes], outputs: Collection[IO[bytes]]) -
 
 def _writers(outputs: Collection[IO[bytes]]) -> list[int]:
     """Return the other processes that have one of these files as their stdout or stderr."""
-    files = {Path(f"/proc/self/fd/{each.fileno()}").readlink(): os.fstat(each.fileno()) for each in outputs}
+    files = {os.readlink(f"/proc/self/fd/{each.fileno()}"): os.fstat(each.fileno()) for each in outputs}
     pids = []
-    for directory in Path("/proc").iterdir():
-        if not directory.name.isdecimal() or int(directory.name) == os.getpid():
+    for name in os.listdir("/proc"):
+        if not name.isdecimal() or int(name) == os.getpid():
             continue
-        for link in (directory / "fd/1", directory / "fd/2"):
+        for link in (f"/proc/{name}/fd/1", f"/proc/{name}/fd/2"):
             with contextlib.suppress(OSError):
                 # Compare the names first, because stat(2) can block on another program's file system.
-                status = files.get(link.readlink())
-                if status is not None and os.path.samestat(status, link.stat()):
-                    pids.append(int(directory.name))
+                status = files.get(os.readlink(link))
+                if status is not None and os.path.samestat(status, os.stat(link)):
+                    pids.append(int(name))
     return pids
 
 
