@@ -232,6 +232,7 @@ def test_refused_attack_is_repeated(c_server, monkeypatch):
 
 def test_attack_that_never_connects_is_an_error(c_server, monkeypatch):
     refuse_attacker(monkeypatch, 100)
+    monkeypatch.setattr(attacker.Retries, "wait", lambda _: False)
     with pytest.raises(RuntimeError, match="nothing was tested"):
         check_server(command(c_server, "shm", "none"), ADDRESS, (CONNECT, GETINFO))
 

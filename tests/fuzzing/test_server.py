@@ -29,6 +29,12 @@ def test_version_probe_takes_one_action(transport: TransportName) -> None:
         assert answers(address, [GETQUORATE, GETQUORATE]) == [True, False]
 
 
+def test_scripted_try_again_is_not_retried() -> None:
+    busy = Reply(Frame("quorum", "getquorate response", {"error": 6, "quorate": 0}))
+    with hostile_server(ServerScript(actions=(busy,))) as address:
+        assert answers(address, [GETQUORATE]) == [Refusal("TryAgain")]
+
+
 def test_server_listens_on_custom_address(tmp_path: Path) -> None:
     with hostile_server(ServerScript(), f"{tmp_path}/{{service}}") as address:
         assert answers(address, [GETQUORATE]) == [False]

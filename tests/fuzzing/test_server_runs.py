@@ -1,5 +1,6 @@
 """`check_server` notices errors in threads, in children and at shutdown, and blames only the attack."""
 
+import errno
 import functools
 import os
 import shutil
@@ -12,8 +13,21 @@ import pytest
 from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
+from harness.config import Config
+from harness.installation import program
 from harness.waiting import DEADLINE
-from votequorum_ipc.fuzzing import ProgramFailed, attack, check_server, reduction, runs, server_runs, serving
+from votequorum_ipc.fuzzing import (
+    ProgramFailed,
+    answers,
+    attack,
+    calling,
+    check_server,
+    reduction,
+    runs,
+    server_runs,
+    serving,
+    starting,
+)
 from votequorum_ipc.strategies import cases, fuzz_settings
 from votequorum_ipc.strategies.cases import Connect, Send
 from votequorum_ipc.wire import votequorum
@@ -146,6 +160,80 @@ def test_attack_breaks_shutdown(server, shown, bug, stop, expected):
 def test_usual_exit_status_passes(server, shown, bug, stop):
     check_server(server(bug, stop=stop), ADDRESS, HOSTILE)
     assert not shown
+
+
+@pytest.mark.parametrize("probe", [None, GETINFO.data], ids=["default", "custom"])
+@pytest.mark.parametrize(
+    "start",
+    [
+        "REFUSALS=5",
+        "DEFERRALS=1",
+        "DEFERRALS=1 SOCKET=1",
+        "DEFERRALS=6",
+        f"DEFERRALS=6 DEFERRAL=-{errno.EAGAIN}",
+    ],
+)
+def test_attack_waits_for_starting_server(server, start, probe):
+    """With one deferral, the server is ready by the time of the probe."""
+    command = ["env", *start.split(), *server("crash")]
+    check_server(command, ADDRESS, HARMLESS, probe=probe, check_leaks=True)
+    assert "SIGABRT" in report_of(command, probe=probe)
+
+
+def test_starting_server_passes_empty_attack(server):
+    check_server(["env", "REFUSALS=5", *server()], ADDRESS, ())
+
+
+@pytest.mark.parametrize("refusals", [0, 5])
+def test_attack_sends_the_first_request(server, refusals):
+    assert "SIGABRT" in report_of(["env", f"REFUSALS={refusals}", *server("first-request")])
+
+
+@pytest.mark.parametrize("variable", ["REFUSALS", "DEFERRALS"])
+def test_server_that_is_never_ready_fails(server, variable):
+    assert "was not served" in report_of(["env", f"{variable}=999999", *server()], timeout=0.05)
+
+
+def test_refusal_caused_by_attack_fails(server, monkeypatch):
+    monkeypatch.setattr(server_runs, "_EXIT_TIMEOUT", 0)
+    assert "was not served (refused" in report_of(server("one-client"))
+
+
+def test_busy_custom_probe_delays_one_case(server, monkeypatch):
+    waits = []
+    monkeypatch.setattr(starting.Retries, "wait", lambda retries: waits.append(retries))
+
+    @few
+    @given(st.integers(0, 3))
+    def check(_):
+        check_server(["env", "DEFERRALS=999999", *server()], ADDRESS, HARMLESS, probe=GETINFO.data)
+
+    check()
+    assert len(waits) == 1
+
+
+SETVOTES = cases.Call(0, "votequorum", "setvotes", {"nodeid": 1, "votes": 1})
+
+
+@pytest.mark.parametrize("variable", ["REFUSALS", "DEFERRALS"])
+def test_answers_wait_for_starting_server(server, variable):
+    with serving(["env", f"{variable}=5", *server()], ADDRESS):
+        assert answers(ADDRESS, [SETVOTES]) == [None]
+
+
+def test_answers_of_server_that_is_never_ready(server, monkeypatch):
+    monkeypatch.setattr(calling, "Retries", lambda _: starting.Retries(0.01))
+    with serving(["env", "REFUSALS=999999", *server()], ADDRESS):
+        assert answers(ADDRESS, [SETVOTES]) == [calling.Refusal("TryAgain")]
+
+
+@pytest.mark.slow
+def test_corosync_passes(host, tmp_path):
+    """corosync refuses clients until it has formed its first membership."""
+    config = tmp_path / "corosync.conf"
+    config.write_text(Config().render(tmp_path))
+    command = host.command([program(), "-f", "-c", str(config)])
+    check_server(command, "@{service}", (*HARMLESS, TRIGGER), timeout=DEADLINE, check_leaks=True)
 
 
 def test_serving_ignores_failed_shutdown(server):

@@ -7,15 +7,16 @@ a second, well-behaved client checks afterwards whether the server still works.
 from __future__ import annotations
 
 import contextlib
+import errno
 import socket
 import time
 from collections.abc import Callable, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from .._runtime.backend import current
 from .._runtime.blocking_backend import run_blocking
 from ..addresses import locate
-from ..errors import CsError, CsErrorCode, FailedOperation, Library, Timeout, error_from_code
+from ..errors import CsError, CsErrorCode, FailedOperation, Library, Timeout, TryAgain, error_from_code
 from ..ipc import connect
 from ..ipc.handshake import nothing_listens
 from ..strategies.services import Service, service_name
@@ -23,6 +24,7 @@ from ..strategies.steps import Bell, Close, Connect, Handshake, Poke, PokeData, 
 from ..wire import SERVICES, FuzzHints, ServiceMessages, reply_error, service_messages
 from .handles import Handles
 from .raw import HANDSHAKE_TIMEOUT, RawConnection
+from .starting import Retries, is_deferral
 
 SERVED: Final = "served"
 
@@ -33,6 +35,15 @@ _EXIT_TIMEOUT: Final = 1.0
 
 _CONFIRMATION_TIMEOUT: Final = 1.0
 """The maximum timeout of the second probe, which confirms a hang."""
+
+
+class Verdict(NamedTuple):
+    """What has happened to the well-behaved client."""
+
+    text: str
+    """The result of `attack`."""
+    is_premature: bool = False
+    """True if the server has deferred a client, so it may have been starting, and has no other problem."""
 
 
 class Attacker:
@@ -46,6 +57,7 @@ class Attacker:
         before_truncate: Called before a file that the server has mapped is truncated.
         step_timeout: Seconds to wait for the server to process each step. If None, steps are performed
             without waiting, so they race with the server.
+        start_timeout: Seconds for which to retry the first connection if the server refuses it with EAGAIN.
     """
 
     def __init__(
@@ -53,9 +65,14 @@ class Attacker:
         address: str | None = None,
         before_truncate: Callable[[], None] = lambda: None,
         step_timeout: float | None = None,
+        start_timeout: float = 0.0,
     ) -> None:
         self.connection_count = 0
         """The number of `Connect` steps that have succeeded."""
+        self.was_deferred = False
+        """Whether the server has deferred its first response on any connection."""
+        self._unanswered: set[RawConnection] = set()
+        self._retries = Retries(start_timeout)
         self._address = address
         self._before_truncate = before_truncate
         self._step_timeout = step_timeout
@@ -126,20 +143,40 @@ class Attacker:
 
     def _read_responses(self, connection: RawConnection) -> None:
         """Learn from the responses, if a step needs them. Otherwise, they pile up unread."""
+        self._check_first_response(connection)
         if handles := self._handles.get(connection.service):
             while response := connection.receive():
                 handles.learn(response)
 
+    def _check_first_response(self, connection: RawConnection) -> None:
+        """Look for a deferral. The probe can't see one if the server becomes ready during the attack."""
+        if connection not in self._unanswered:
+            return
+        with contextlib.suppress(OSError):
+            if response := connection.peek_first_response():
+                self._unanswered.remove(connection)
+                self.was_deferred |= is_deferral(response)
+
     def _connect(self, step: Connect) -> None:
         self._disconnect(step.connection)
-        timeout = self._step_timeout or HANDSHAKE_TIMEOUT
-        connection = RawConnection(step.service, self._address, step.max_msg_size, timeout)
+        connection = self._open(step)
+        self._unanswered.add(connection)
         self._connections[step.connection] = connection
         self.connection_count += 1
         self.synchronize(step.service)
 
+    def _open(self, step: Connect) -> RawConnection:
+        timeout = self._step_timeout or HANDSHAKE_TIMEOUT
+        while True:
+            try:
+                return RawConnection(step.service, self._address, step.max_msg_size, timeout)
+            except TryAgain:
+                if self.connection_count or not self._retries.wait():
+                    raise
+
     def _disconnect(self, number: int) -> None:
         if connection := self._connections.pop(number, None):
+            self._check_first_response(connection)
             connection.close()
             self.synchronize(connection.service)
 
@@ -183,34 +220,41 @@ def is_served(
     service: Service = "votequorum",
     timeout: float = 5.0,
     probe: bytes | None = None,
-) -> None:
+) -> int:
     """Check that the server still works, by connecting as a well-behaved client and sending a request.
 
     See `attack` for the meaning of `probe`.
+
+    Returns:
+        The number of responses that told the client to try again.
 
     Raises:
         CsError: If the server refuses the connection, responds to the default probe with an error, or doesn't
             respond within `timeout` seconds.
     """
-    run_blocking(_send_probe(address, service, probe), timeout)
+    return run_blocking(_send_probe(address, service, probe), timeout)
 
 
-async def _send_probe(address: str | None, service: Service, probe: bytes | None) -> None:
+async def _send_probe(address: str | None, service: Service, probe: bytes | None) -> int:
     async with connect(service, address=address) as connection:
         if probe is not None:
-            await connection.request(probe)
-            return
+            return int(is_deferral(await connection.request(probe)))
         hints = _hints(service)
         if hints.probe is None:
-            return
+            return 0
+        deferrals = 0
         while (error := reply_error(await connection.request(hints.probe))) != hints.success_code:
+            if error == -errno.EAGAIN:
+                raise TryAgain(f"the probe failed with error {error}")
             if hints.success_code != CsErrorCode.OK:
                 # The service doesn't use cs_error_t, so we can't interpret the code.
                 raise FailedOperation(f"the probe failed with error {error}")
             # corosync responds with TRY_AGAIN while the nodes synchronize.
             if error != CsErrorCode.TRY_AGAIN:
                 raise error_from_code(error)
+            deferrals += 1
             await current().sleep(_POLL_INTERVAL)
+        return deferrals
 
 
 def _hints(service: Service) -> FuzzHints:
@@ -264,46 +308,61 @@ def attack(
         - "refused: " followed by the reason, if there was any other error.
     """
     attacker = Attacker(address, step_timeout=patience if synchronize else None)
-    return attack_with(attacker, address, steps, patience, probe)
+    return attack_with(attacker, address, steps, patience, probe).text
 
 
 def attack_with(
     attacker: Attacker, address: str, steps: Sequence[Step], patience: float, probe: bytes | None
-) -> str:
+) -> Verdict:
     """Like `attack`, for a caller that needs to inspect the attacker afterwards."""
     service = _first_service(steps)
     with contextlib.closing(attacker):
         attacker.perform(steps)
-        verdict = _verdict(address, service, patience, probe)
+        first = _verdict(address, service, patience, probe)
         attacker.synchronize(service_name(service))
-    if verdict != SERVED:
-        return verdict
-    return _verdict(address, service, patience, probe)
+    if first.text != SERVED:
+        return first
+    second = _verdict(address, service, patience, probe)
+    if second.text != SERVED:
+        return second
+    return Verdict(SERVED, is_premature=attacker.was_deferred or first.is_premature)
 
 
-def _probe_with_retry(address: str, service: Service, timeout: float, probe: bytes | None) -> None:
+def wait_until_ready(address: str, steps: Sequence[Step], timeout: float, probe: bytes | None) -> Verdict:
+    """Probe the server until it no longer defers the well-behaved client. Return the latest verdict."""
+    retries = Retries(timeout)
+    while True:
+        verdict = _verdict(address, _first_service(steps), timeout, probe)
+        # The default probe has its own retries, so it is only served by a ready server.
+        if verdict.text == SERVED and probe is None:
+            return Verdict(SERVED)
+        if not verdict.is_premature or not retries.wait():
+            return verdict
+
+
+def _probe_with_retry(address: str, service: Service, timeout: float, probe: bytes | None) -> int:
     try:
-        is_served(address, service, timeout, probe)
+        return is_served(address, service, timeout, probe)
     except Timeout:
         # If the whole machine has stalled, the timeout expired before the server could respond.
-        is_served(address, service, min(timeout, _CONFIRMATION_TIMEOUT), probe)
+        return is_served(address, service, min(timeout, _CONFIRMATION_TIMEOUT), probe)
 
 
-def _verdict(address: str, service: Service, timeout: float, probe: bytes | None) -> str:
+def _verdict(address: str, service: Service, timeout: float, probe: bytes | None) -> Verdict:
     deadline = time.monotonic() + _EXIT_TIMEOUT
     delay = _POLL_INTERVAL
     while True:
         try:
-            _probe_with_retry(address, service, timeout, probe)
+            deferrals = _probe_with_retry(address, service, timeout, probe)
         except Timeout:
-            return "not answered"
+            return Verdict("not answered")
         except CsError as error:
             if nothing_listens(error):
-                return "alone: nothing listens any more"
+                return Verdict("alone: nothing listens any more")
             # A broken connection can mean that the server is exiting. Retry to find out.
             if not isinstance(error, Library) or time.monotonic() > deadline:
-                return f"refused: {error}"
+                return Verdict(f"refused: {error}", is_premature=isinstance(error, TryAgain))
             time.sleep(delay)
             delay *= 2
         else:
-            return SERVED
+            return Verdict(SERVED, is_premature=bool(deferrals))

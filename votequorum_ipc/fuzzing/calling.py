@@ -12,9 +12,11 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from ..blocking import Quorum, Votequorum
-from ..errors import CsError
+from ..errors import CsError, TryAgain
 from ..strategies import Call
 from ..types import NodelistNotification, RingId, TrackFlags
+from .command import served_addresses
+from .starting import Retries
 
 CALL_TIMEOUT: Final = 5.0
 """The timeout for each call, in seconds."""
@@ -33,8 +35,14 @@ class Refusal:
     text: str = field(default="", compare=False)
 
 
+_DEFERRAL: Final = Refusal(TryAgain.__name__)
+
+
 def answers(address: str, calls: Iterable[Call]) -> list[Any]:
     """Make a sequence of calls to a server.
+
+    Inside a `serving` block for the same address, the server may still be starting. So until a call to a
+    service has succeeded, its calls that fail with `TryAgain` are retried, for up to 5 seconds in total.
 
     Args:
         address: The server's address. Any "{service}" in it is replaced with the service name.
@@ -43,8 +51,18 @@ def answers(address: str, calls: Iterable[Call]) -> list[Any]:
     Returns:
         The return value of each call, or a `Refusal` if the call raised a `CsError`.
     """
+    retries = Retries(CALL_TIMEOUT if address in served_addresses else 0)
+    ready_services = set()
+    results = []
     with contextlib.closing(Caller(lambda service: client_of(service, address))) as caller:
-        return [caller.make(call) for call in calls]
+        for call in calls:
+            result = caller.make(call)
+            while result == _DEFERRAL and call.service not in ready_services and retries.wait():
+                result = caller.make(call)
+            if not isinstance(result, Refusal):
+                ready_services.add(call.service)
+            results.append(result)
+    return results
 
 
 def client_of(service: str, address: str | None) -> AnyClient:

@@ -82,11 +82,15 @@ def check_server(
 ) -> None:
     """Start a server, attack it with the given steps, and check that it can still serve other clients.
 
+    A server that is starting may refuse connections with EAGAIN, or respond with TRY_AGAIN or `-EAGAIN`, for
+    up to `timeout`. We retry the first connection. After such a response, we wait until the probe gets a
+    different one, and repeat the steps once.
+
     The check also fails if the server's output contains a sanitizer's report, from any thread or child
     process. To accept a sanitizer's reports, set `halt_on_error=0` in its variable, such as `UBSAN_OPTIONS`.
 
     Args:
-        command: The server program and its arguments.
+        command: The server program and its arguments. The server must stay in the foreground.
         address: The server's address. Any "{service}" in it is replaced with the service name.
         steps: A case from `strategies.attacks`.
         probe: The request that a well-behaved client sends to check that the server works; see `attack`.

@@ -32,6 +32,9 @@ _CONNECTION_DIRECTORY: Final = re.compile(r"qb-(?P<server>\d+)-(?P<client>\d+)-"
 
 Command = Sequence[str | os.PathLike[str]]
 
+served_addresses: Final[list[str]] = []
+"""The addresses of the `serving` blocks that are running. Their servers may still be starting."""
+
 
 @contextlib.contextmanager
 def serving(
@@ -43,8 +46,8 @@ def serving(
 ) -> Iterator[subprocess.Popen[bytes]]:
     """Run a server process for the duration of a `with` block.
 
-    The block is entered once the server is listening. If the block raises an exception, we add an excerpt of
-    the server's output to the exception as a note.
+    The block is entered once the server is listening, which may be before it is ready; see `answers`. If the
+    block raises an exception, we add an excerpt of the server's output to the exception as a note.
 
     When the block exits, we send the server SIGTERM, followed by SIGKILL if it is still running one second
     later. We then remove any connection files that it left behind in /dev/shm.
@@ -64,7 +67,11 @@ def serving(
         TimeoutError: If the server is not listening after 10 seconds.
     """
     with started_server(command, address, services, env) as (process, _):
-        yield process
+        served_addresses.append(address)
+        try:
+            yield process
+        finally:
+            served_addresses.remove(address)
 
 
 @contextlib.contextmanager

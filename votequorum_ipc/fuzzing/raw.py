@@ -25,7 +25,7 @@ from ..ring.memory import WORD, open_memory
 from ..ring.sockets import datagram_socket
 from ..strategies.steps import WAYS
 from ..wire.parts import offset_of
-from ..wire.setup import CONTROL_BLOCK, RING_HEADER, TRANSPORT_SHM
+from ..wire.setup import CHUNK_COMMITTED, CONTROL_BLOCK, RING_HEADER, TRANSPORT_SHM
 
 HANDSHAKE_TIMEOUT: Final = 0.5
 """The default handshake timeout, in seconds.
@@ -71,6 +71,15 @@ class SharedFiles:
             with path.open("r+b") as file:
                 file.seek(offset)
                 file.write((value & 0xFFFFFFFF).to_bytes(WORD, sys.byteorder))
+
+    def first_chunk(self, way: str) -> bytes | None:
+        """Return the message at the start of a ring, or None if there is none."""
+        with Path(self._path(way, "data")).open("rb") as file:
+            size = int.from_bytes(file.read(WORD), sys.byteorder)
+            magic = int.from_bytes(file.read(WORD), sys.byteorder)
+            if magic != CHUNK_COMMITTED:
+                return None
+            return file.read(min(size, self._response.max_msg_size))
 
     def resize(self, way: str, part: str, size: int) -> None:
         """Truncate or extend a ring's "header" or "data" file, or the socket transport's control file."""
@@ -138,6 +147,18 @@ class RawConnection:
             return self._rings["response"].read()
         try:
             return self._requests.recv(self._max_msg_size, socket.MSG_DONTWAIT)
+        except BlockingIOError:
+            return None
+
+    def peek_first_response(self) -> bytes | None:
+        """Return the first response without removing it, or None if there is none yet.
+
+        The result is only meaningful until `receive` has returned a response.
+        """
+        if self._rings:
+            return self.files.first_chunk("response")
+        try:
+            return self._requests.recv(self._max_msg_size, socket.MSG_DONTWAIT | socket.MSG_PEEK)
         except BlockingIOError:
             return None
 

@@ -18,7 +18,7 @@ from typing import IO, Final
 
 from .._process.procfs import listed_descendants
 from ..strategies.steps import HONEST_SIZE, Connect, Step
-from .attacker import SERVED, Attacker, attack_with
+from .attacker import SERVED, Attacker, attack_with, wait_until_ready
 from .command import STOP_TIMEOUT, Command, started_server
 from .descendants import wait_until_idle
 from .leaks import find_leak, held_resources
@@ -155,16 +155,28 @@ class ServerCheck:
             return failure
 
     def _attack(self, steps: Sequence[Step], run: Run) -> str:
-        """Like `attack`, but make sure that the steps have reached the server."""
+        """Like `attack`, but make sure that the steps have reached a server that is ready."""
         __tracebackhide__ = True
         # A correct server may refuse an unusual buffer size.
         must_connect = any(isinstance(step, Connect) and step.max_msg_size == HONEST_SIZE for step in steps)
-        # A server may refuse clients while it starts. It is ready once it has served the well-behaved client.
-        for _ in range(2):
-            attacker = Attacker(self.address, step_timeout=run.timeout)
-            verdict = attack_with(attacker, self.address, steps, run.timeout, self.probe)
-            if verdict != SERVED or attacker.connection_count or not must_connect:
-                return verdict
+        attacker = Attacker(self.address, step_timeout=run.timeout, start_timeout=self.timeout)
+        verdict = attack_with(attacker, self.address, steps, run.timeout, self.probe)
+        # Any response to the user's probe counts as success. If it is always TRY_AGAIN, only one case waits.
+        key = ("probe is always deferred", repr(self.command))
+        if verdict.is_premature and key not in run.memory:
+            verdict = wait_until_ready(self.address, steps, run.timeout, self.probe)
+            if verdict.text != SERVED:
+                return verdict.text
+            if verdict.is_premature:
+                run.memory[key] = True
+        elif verdict.text != SERVED or attacker.connection_count or not must_connect:
+            return verdict.text
+
+        # The server has served the well-behaved client, so it is ready now.
+        attacker = Attacker(self.address, step_timeout=run.timeout)
+        verdict = attack_with(attacker, self.address, steps, run.timeout, self.probe)
+        if verdict.text != SERVED or attacker.connection_count or not must_connect:
+            return verdict.text
         raise RuntimeError(
             f"the server at {self.address} refused every connection of the attack, so nothing was tested"
         )

@@ -3,7 +3,11 @@
  * WORKER  "thread", "fork" (a child for each job) or "prefork" (one child for all jobs).
  * BUG     What setexpected triggers, or "none".
  * STOP    The response to SIGTERM: "default", "example" (as in libqb's example), "abort", "leak", or an exit status.
+ *
+ * In the environment, REFUSALS and DEFERRALS are the numbers of connections and requests that it rejects while it
+ * starts. DEFERRAL replaces the error code TRY_AGAIN, and SOCKET selects the socket transport.
  */
+#include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <pthread.h>
@@ -32,7 +36,11 @@ static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static atomic_int has_counted;
 static volatile int counter, size = 8, large = 0x7fffffff;
 static char *volatile cache;
-static int was_triggered;
+static int was_triggered, has_served, refusals, deferrals, clients;
+
+static int setting(const char *name, int fallback) {
+    return getenv(name) ? atoi(getenv(name)) : fallback;
+}
 
 /* Outlast the probes that follow an attack. */
 static void compute(void) {
@@ -96,16 +104,34 @@ static void trigger(void) {
     if (IS(bug, "memory-leak"))
         for (int i = 0; i < 9; i++) cache = malloc(size);
     if (IS(bug, "file-leak")) open("/dev/null", O_RDONLY);
+    if (IS(bug, "crash") || (IS(bug, "first-request") && !has_served)) abort();
     while (IS(bug, "hang")) pause();
+}
+
+static int32_t admit(qb_ipcs_connection_t *client, uid_t uid, gid_t gid) {
+    if (IS(bug, "one-client") && clients) return -EAGAIN;
+    return refusals++ < setting("REFUSALS", 0) ? -EAGAIN : 0;
+}
+
+static void opened(qb_ipcs_connection_t *client) {
+    clients++;
+}
+
+static int32_t closed(qb_ipcs_connection_t *client) {
+    clients--;
+    return 0;
 }
 
 static int32_t serve(qb_ipcs_connection_t *client, void *data, size_t length) {
     int32_t id, response[80] = {[2] = sizeof response, [4] = 1};
     memcpy(&id, data, sizeof id);
     response[0] = id == GETINFO;
-    if (id == SETEXPECTED) trigger();
+    if (id != GETINFO) response[2] = sizeof(struct qb_ipc_response_header);
+    if (deferrals++ < setting("DEFERRALS", 0)) response[4] = setting("DEFERRAL", 6);
+    else if (id == SETEXPECTED) trigger();
+    has_served = 1;
     if (id == SETVOTES && IS(bug, "hang")) sleep(1); /* Slow, but not hung. */
-    qb_ipcs_response_send(client, response, sizeof response);
+    qb_ipcs_response_send(client, response, response[2]);
     return 0;
 }
 
@@ -161,7 +187,8 @@ int main(int argc, char **argv) {
     handle_sigterm();
     sem_init(&thread_jobs, 0, 0);
     if (IS(worker, "thread")) pthread_create(&thread, NULL, IS(bug, "spin") ? spin : run_thread, NULL);
-    service = qb_ipcs_create(argv[1], 0, QB_IPC_SHM, &(struct qb_ipcs_service_handlers){.msg_process = serve});
+    struct qb_ipcs_service_handlers handlers = {admit, opened, serve, closed};
+    service = qb_ipcs_create(argv[1], 0, setting("SOCKET", 0) ? QB_IPC_SOCKET : QB_IPC_SHM, &handlers);
     qb_ipcs_poll_handlers_set(service, &(struct qb_ipcs_poll_handlers){add_job, add, modify, delete});
     if (qb_ipcs_run(service) != 0) return 1;
     qb_loop_run(loop);
