@@ -158,6 +158,32 @@ def test_slow_case_does_not_replace_a_crash(program):
     assert "case=11," in report
 
 
+def test_grace_period_follows_a_failure():
+    periods = []
+
+    @shrinking
+    @given(st.integers(0, 10**9))
+    def check(case):
+        def program(run):
+            periods.append(run.grace)
+            if case > 10**6 or (case > 0 and run.grace):
+                raise ProgramFailed("crashed")
+
+        runs.run_case("program", case, 15, program)
+
+    assert "case=1," in report_of(check)
+    assert periods[-1] == runs.LONG_GRACE
+
+
+def test_passing_test_has_no_grace_period():
+    @settings(shrinking, max_examples=5)
+    @given(st.integers())
+    def check(case):
+        assert runs.run_case("program", case, 15, lambda run: run.grace) == 0
+
+    check()
+
+
 def test_generated_command_is_not_shrunk_away(program):
     @shrinking
     @given(st.integers(0, 100))

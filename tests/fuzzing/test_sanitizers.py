@@ -5,9 +5,12 @@ import shlex
 import tempfile
 
 import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
 
 from harness.waiting import DEADLINE
-from votequorum_ipc.fuzzing import ProgramFailed, check_client, checks, sanitizers
+from votequorum_ipc.fuzzing import ProgramFailed, check_client, checks, runs, sanitizers
+from votequorum_ipc.strategies import fuzz_settings
 from votequorum_ipc.strategies.cases import Frame, Reply, ServerScript
 from votequorum_ipc.wire import votequorum
 
@@ -106,6 +109,21 @@ def test_report_of_orphan_is_awaited(monkeypatch):
         check_client(
             ["sh", "-c", f"({child}) &"], ServerScript(), address=f"@sanitizers-{os.getpid()}-{{service}}"
         )
+
+
+def test_blocking_orphan_is_not_flaky(monkeypatch):
+    """Only in the first run does the client outlast its child."""
+    monkeypatch.setattr(runs, "LONG_GRACE", DEADLINE)
+    endings = iter(["wait"])
+
+    @settings(fuzz_settings, database=None)
+    @given(st.just(ServerScript()))
+    def check(script):
+        shell = f"(sleep 0.2; echo {shlex.quote(ASAN)}) & {next(endings, '')}"
+        check_client(["sh", "-c", shell], script, address=f"@sanitizers-{os.getpid()}-{{service}}")
+
+    with pytest.raises(ProgramFailed, match="AddressSanitizer"):
+        check()
 
 
 def test_client_may_continue_after_a_report(c_client, host, monkeypatch):

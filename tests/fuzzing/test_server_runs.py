@@ -2,6 +2,7 @@
 
 import errno
 import functools
+import math
 import os
 import shutil
 import subprocess
@@ -79,6 +80,7 @@ def server(build, monkeypatch):
     monkeypatch.setenv("TSAN_OPTIONS", "symbolize=0")
     monkeypatch.setattr(server_runs, "_IDLE_TIMEOUT", DEADLINE)
     monkeypatch.setattr(server_runs, "STOP_TIMEOUT", DEADLINE)
+    monkeypatch.setattr(runs, "LONG_GRACE", runs.SHORT_GRACE)  # A failed shutdown waits for all of it.
 
     def command(bug="none", *, worker="thread", stop="0", sanitizer=ASAN):
         if build(sanitizer) is None:
@@ -391,6 +393,32 @@ def test_failure_at_any_stage_is_not_flaky(server):
 
     with pytest.raises(ProgramFailed):
         check()
+
+
+@pytest.mark.parametrize(
+    ("bug", "worker"),
+    [("undefined", "thread"), ("undefined", "fork"), ("undefined", "prefork"), ("exit", "thread")],
+)
+def test_blocking_worker_is_not_flaky(server, monkeypatch, bug, worker):
+    """Only the first run fails by itself, like a long attack that outlasts the worker."""
+    monkeypatch.setattr(runs, "LONG_GRACE", DEADLINE)
+    first = iter([server("crash")])
+    blocking = ["env", "BLOCKS=1", *server(bug, worker=worker, stop="default")]
+
+    @few
+    @given(st.just(HOSTILE))
+    def check(steps):
+        check_server(next(first, blocking), ADDRESS, steps)
+
+    with pytest.raises(ProgramFailed):
+        check()
+
+
+@pytest.mark.parametrize(("worker", "grace"), [("thread", 0.01), ("fork", math.inf), ("none", math.inf)])
+def test_correct_worker_passes_grace_period(server, worker, grace):
+    """The grace period ends when no worker is left."""
+    check = server_runs.ServerCheck(server(worker=worker), ADDRESS, None, DEADLINE, False, True)
+    assert check.run(HOSTILE, runs.Run(DEADLINE, is_reported=False, grace=grace)) is None
 
 
 def reduced(monkeypatch, command, steps, **options):

@@ -15,7 +15,7 @@ from typing import IO, Final
 from ..strategies import Frame, ServerScript
 from ..strategies.steps import Step
 from .command import Command
-from .descendants import kill_with_descendants, wait_for_orphans
+from .descendants import find_orphans, kill_with_descendants, wait_for_workers, wait_until_idle
 from .pauses import Patience, patience_for, remember_pause
 from .processes import describe_exit, died_of_exception, output_excerpt, output_text, wait_for_exit
 from .sanitizers import (
@@ -290,7 +290,7 @@ def _run_client(
                         returncode = wait_for_exit(process, run.timeout)
 
         run.timed_out = returncode is None
-        _wait_for_children([stdout, stderr], run)
+        _wait_for_children(command, [stdout, stderr], run)
         report = _find_report(command, returncode, [stderr, stdout])
         error: Exception
         if returncode is None:
@@ -316,13 +316,15 @@ def _run_client(
         raise error
 
 
-def _wait_for_children(outputs: list[IO[bytes]], run: Run) -> None:
+def _wait_for_children(command: Command, outputs: list[IO[bytes]], run: Run) -> None:
     """Wait for the children that have outlived a client, because one of them may be about to report."""
+    if run.timed_out:
+        return
+    orphans = find_orphans(outputs)
+    wait_for_workers(orphans, lambda: _find_report(command, None, outputs), run.grace)
     # A child that spins delays only one of a test's cases.
     key = "children never idle"
-    if run.timed_out or key in run.memory:
-        return
-    if not wait_for_orphans(outputs, _CHILDREN_TIMEOUT):
+    if key not in run.memory and not wait_until_idle(orphans, _CHILDREN_TIMEOUT):
         run.memory[key] = True
 
 

@@ -31,9 +31,27 @@ _MAX_SCANS: Final = 10
 """A process that we may not signal can keep forking, so the search for descendants needs a limit."""
 
 
-def wait_for_orphans(outputs: Collection[IO[bytes]], timeout: float) -> bool:
-    """Wait until the processes that still write to these files are idle. Return False on timeout."""
-    return not has_own_proc() or wait_until_idle(_writers(outputs), timeout)
+def find_orphans(outputs: Collection[IO[bytes]]) -> list[int]:
+    """Return the processes that still write to the output files of a program that has exited."""
+    return _writers(outputs) if has_own_proc() else []
+
+
+def find_workers(pid: int) -> list[int]:
+    """Return the ids of a process's descendants, and of its threads other than the main thread."""
+    workers = listed_descendants(pid)
+    with contextlib.suppress(OSError):
+        workers += [int(name) for name in os.listdir(f"/proc/{pid}/task") if int(name) != pid]
+    return workers
+
+
+def wait_for_workers(workers: Collection[int], has_failed: Callable[[], object], timeout: float) -> None:
+    """Wait until these threads or processes have exited, `has_failed` is true, or the timeout expires."""
+    if timeout:
+        _wait_until(lambda: _have_exited(workers) or bool(has_failed()), timeout)
+
+
+def _have_exited(pids: Collection[int]) -> bool:
+    return all(process_state(pid) in (None, "Z") for pid in pids)
 
 
 def wait_until_idle(pids: Collection[int], timeout: float) -> bool:
@@ -72,7 +90,7 @@ def kill_with_descendants(process: subprocess.Popen[bytes], outputs: Collection[
         for pid in reversed(stopped):
             send_signal(pid, signal.SIGKILL)
         process.kill()
-    _wait_until(lambda: all(process_state(pid) in (None, "Z") for pid in stopped), _KILL_TIMEOUT)
+    _wait_until(lambda: _have_exited(stopped), _KILL_TIMEOUT)
 
 
 def _members(process: subprocess.Popen[bytes], outputs: Collection[IO[bytes]]) -> list[int]:

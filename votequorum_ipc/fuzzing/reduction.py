@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from ..strategies.steps import Connect, Step
-from .runs import Run
+from .runs import SHORT_GRACE, Run
 from .server_runs import Failure, ServerCheck
 
 REDUCTION_LIMIT: Final = 15.0
@@ -28,7 +28,9 @@ def reduce_attack(check: ServerCheck, steps: Sequence[Step], failure: Failure, r
 
     def fails(candidate: Sequence[Step], timeout: float) -> bool:
         try:
-            other = check.run(candidate, Run(timeout, is_reported=False, memory=run.memory))
+            other = check.run(
+                candidate, Run(timeout, is_reported=False, memory=run.memory, grace=SHORT_GRACE)
+            )
         except (RuntimeError, TimeoutError):
             return False
         return other is not None and other.kind == failure.kind

@@ -5,6 +5,9 @@ between use a short timeout, and we stop them at a deadline. The final run uses 
 
 hypothesis repeats cases, and reports `Flaky` instead of the failure if an outcome changes. So a case that has
 finished in time keeps the full timeout, and the failure of a case that has timed out is replayed.
+
+A worker that blocks before it crashes looks idle, so only a long case outlasts it. To shrink such a case, the
+runs after the first failure give workers a grace period. A case that has passed never gets a longer one.
 """
 
 from __future__ import annotations
@@ -31,6 +34,12 @@ SHRINK_LIMIT: Final = 35.0
 SLOW_SHRINK_LIMIT: Final = 20.0
 """The limit for a hang or a leak. It is lower, because the final run takes another full timeout."""
 
+SHORT_GRACE: Final = 0.1
+"""The grace period while shrinking, in seconds."""
+
+LONG_GRACE: Final = 1.0
+"""The grace period of a case that has failed before."""
+
 _MIN_TIMEOUT: Final = 0.3
 _SLOWDOWN: Final = 1.25
 """How much longer than the slowest run so far a run may take while shrinking."""
@@ -52,6 +61,8 @@ class Run:
     """The check sets this if the run has waited for its timeout."""
     memory: dict[Hashable, Any] = field(default_factory=dict)
     """What the check has learned about the program. All the runs of a hypothesis test share it."""
+    grace: float = 0.0
+    """Seconds to wait for a failure in the program's threads and children, even if they are idle."""
 
 
 @dataclass
@@ -103,6 +114,7 @@ class Search:
         self._deadline = math.inf
         self._slowest = 0.0
         self._memory: dict[Hashable, Any] = {}
+        self._grace: dict[_Key, float] = {}
         self._in_time: set[_Key] = set()
         self._timed_out: dict[_Key, _Outcome] = {}
 
@@ -132,7 +144,13 @@ class Search:
         self._calls += 1
         if self.test_case.is_final:
             is_partly_shrunk = time.monotonic() > self._deadline
-            run = Run(timeout, is_reported=True, is_partly_shrunk=is_partly_shrunk, memory=self._memory)
+            run = Run(
+                timeout,
+                is_reported=True,
+                is_partly_shrunk=is_partly_shrunk,
+                memory=self._memory,
+                grace=LONG_GRACE,
+            )
             outcome = _execute(command, case, run, check)
             self.is_finished = True
             if outcome.error is None and key in self._timed_out:
@@ -159,8 +177,11 @@ class Search:
         if is_shrinking and self._slowest and key not in self._in_time:
             timeout = min(timeout, _MIN_TIMEOUT + _SLOWDOWN * self._slowest)
 
-        run = Run(timeout, is_reported=not is_shrinking, memory=self._memory)
+        grace = self._grace.setdefault(key, SHORT_GRACE if is_shrinking else 0.0)
+        run = Run(timeout, is_reported=not is_shrinking, memory=self._memory, grace=grace)
         outcome = _execute(command, case, run, check)
+        if outcome.error is not None:
+            self._grace[key] = LONG_GRACE
         if outcome.timed_out:
             self._timed_out[key] = outcome
         else:

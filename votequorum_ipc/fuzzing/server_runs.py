@@ -20,7 +20,7 @@ from .._process.procfs import listed_descendants
 from ..strategies.steps import HONEST_SIZE, Connect, Step
 from .attacker import SERVED, Attacker, attack_with, wait_until_ready
 from .command import STOP_TIMEOUT, Command, started_server
-from .descendants import wait_until_idle
+from .descendants import find_workers, wait_for_workers, wait_until_idle
 from .leaks import find_leak, held_resources
 from .processes import (
     describe_exit,
@@ -120,7 +120,7 @@ class ServerCheck:
         # The first `Connect` selects the service of the well-behaved client.
         connects = [replace(step, max_msg_size=HONEST_SIZE) for step in steps if isinstance(step, Connect)]
         # Without symbols, a sanitizer would report errors that the user has suppressed.
-        baseline_run = Run(self.timeout, is_reported=True, memory=run.memory)
+        baseline_run = Run(self.timeout, is_reported=True, memory=run.memory, grace=run.grace)
         try:
             return self._run_once(services, connects[:1], baseline_run, check_leaks=False)
         except (RuntimeError, TimeoutError) as error:
@@ -218,9 +218,11 @@ class _Server:
 
     def inspect(self) -> Failure | None:
         """Look for a failure in a server that has served the well-behaved client."""
+        wait_for_workers(find_workers(self._process.pid), self._report, self._run.grace)
         self._wait_until_idle([self._process.pid], Stage.SERVING)
         status = self._process.poll()
-        if status is not None and status < 0 and status not in _TERMINATED:
+        # An error exit within the grace period would have interrupted a longer attack.
+        if status and status not in _TERMINATED and (status < 0 or self._run.grace):
             return self.failure(describe_exit(status))
         if report := self._report():
             return _reported(report)
@@ -229,10 +231,11 @@ class _Server:
     def stop(self) -> Failure | None:
         """Stop the server, and look for a failure in its shutdown."""
         # Its children can't be found once it has exited.
-        pids = [self._process.pid, *listed_descendants(self._process.pid)]
+        children = listed_descendants(self._process.pid)
         self._process.terminate()
         wait_for_exit(self._process, STOP_TIMEOUT)
-        self._wait_until_idle(pids, Stage.SHUTDOWN)
+        wait_for_workers(children, self._report, self._run.grace)
+        self._wait_until_idle([self._process.pid, *children], Stage.SHUTDOWN)
         status = self._process.poll()
         self._process.kill()
         failure = self._shutdown_failure(status)

@@ -5,7 +5,8 @@
  * STOP    The response to SIGTERM: "default", "example" (as in libqb's example), "abort", "leak", or an exit status.
  *
  * In the environment, REFUSALS and DEFERRALS are the numbers of connections and requests that it rejects while it
- * starts. DEFERRAL replaces the error code TRY_AGAIN, and SOCKET selects the socket transport.
+ * starts. DEFERRAL replaces the error code TRY_AGAIN, and SOCKET selects the socket transport. With BLOCKS, the
+ * worker blocks before each job.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -56,6 +57,8 @@ static void count(void) {
 
 static void work(void) {
     char *buffer = malloc(size);
+    if (getenv("BLOCKS")) usleep(200000);
+    if (IS(bug, "exit")) _exit(1);
     if (IS(bug, "overflow")) {
         compute();
         buffer[size] = 1;
