@@ -7,7 +7,17 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from tests.testing.support import connected, quorate, thread_and_process
-from votequorum_ipc import Access, Cmap, InfoFlags, Library, Timeout, TrackType, TryAgain, blocking
+from votequorum_ipc import (
+    Access,
+    Cmap,
+    InfoFlags,
+    Library,
+    Timeout,
+    TrackType,
+    TryAgain,
+    Votequorum,
+    blocking,
+)
 from votequorum_ipc.strategies import Happening
 from votequorum_ipc.testing import (
     DeviceConfig,
@@ -172,3 +182,64 @@ async def test_has_quorum_waits_for_device_vote():
         cluster.advance(9)
         assert cluster.has_quorum(1)
         assert not cluster.has_quorum(2)
+
+
+async def vote_once(cluster, node, vote):
+    """Vote for the node's current ring, as a device that then stops polling."""
+    async with Votequorum.initialize(address=cluster.address(node)) as votequorum:
+        await votequorum.qdevice_register("simulated")
+        await votequorum.qdevice_poll("simulated", vote, cluster.model.node(node).ring_id)
+
+
+async def test_has_quorum_counts_vote_until_expiry():
+    """It makes no difference that the other partition waits for its device all the while."""
+    async with simulated_cluster(2, device=DeviceConfig()) as cluster:
+        await vote_once(cluster, 2, True)
+        cluster.partition([1])
+        await vote_once(cluster, 1, True)
+        cluster.advance(9)
+        assert cluster.has_quorum(1)
+        cluster.advance(2)
+        assert not cluster.has_quorum(1)
+        assert cluster.model.is_synchronising(2)
+
+
+@pytest.mark.parametrize("sync_timeout", [1000, 30000])
+async def test_has_quorum_ignores_queued_vote(sync_timeout):
+    """With the short timeout, node 1 gives up on its device before the others notice the second fault."""
+    device = DeviceConfig(votes=2, sync_timeout=sync_timeout)
+    async with simulated_cluster(3, device=device, detection_delay=True) as cluster:
+        await vote_once(cluster, 1, False)
+        cluster.partition([1])
+        await vote_once(cluster, 1, True)
+        cluster.pause(2, 3)
+        cluster.advance(7)
+        cluster.resume(2)
+        assert not cluster.has_quorum(1)
+
+
+@pytest.mark.parametrize("vote", [True, False])
+async def test_has_quorum_counts_vote_during_sync(vote):
+    """Node 1 has voted for the new ring, which waits for node 2. The opposite vote is still queued."""
+    async with simulated_cluster(4, device=DeviceConfig(votes=1), detection_delay=True) as cluster:
+        await vote_once(cluster, 1, vote)
+        await vote_once(cluster, 2, True)
+        cluster.partition([1, 2])
+        await vote_once(cluster, 1, not vote)
+        cluster.settle()
+        await vote_once(cluster, 1, vote)
+        assert cluster.model.is_synchronising(1)
+        assert cluster.has_quorum(1) == vote
+        assert not cluster.has_quorum(2)
+
+
+async def test_has_quorum_shows_restored_vote():
+    """corosync restores a queued yes for good if the device is gone. That split brain is real."""
+    async with simulated_cluster(2, device=DeviceConfig(), detection_delay=True) as cluster:
+        cluster.qdevice(1, True)
+        await vote_once(cluster, 2, False)
+        cluster.partition([1])
+        await vote_once(cluster, 2, True)
+        cluster.advance(60)
+        assert cluster.has_quorum(1)
+        assert cluster.has_quorum(2)

@@ -380,8 +380,29 @@ class Cluster:
         return not any(ring.synchronizing and not ring.stalled for ring in self._memberships())
 
     def _complete_rings(self) -> None:
-        """Like `settle`, but also let the quorum devices time out that a membership change waits for."""
-        while not self._has_final_rings():
+        """Like `settle`, but stand in for the quorum devices, so that all membership changes complete.
+
+        A device keeps the vote that it has cast for its final ring. Without such a vote, it votes no.
+        """
+        self._settle_without_device_timeouts()
+        votes = {}
+        for nodeid, node in self._nodes.items():
+            if self.is_synchronising(nodeid) and self._has_token(nodeid):
+                votes[nodeid] = node._has_vote_for_ring
+        self._cast_device_votes(votes)
+        # Completing a change delivers the multicasts that the old ring queued, which can restore an old vote.
+        self._cast_device_votes(votes)
+
+    def _cast_device_votes(self, votes: dict[int, bool]) -> None:
+        for nodeid, vote in votes.items():
+            self._nodes[nodeid]._cast_device_vote(vote)
+            self._settle(self._membership[nodeid])
+        self._settle_without_device_timeouts()
+
+    def _settle_without_device_timeouts(self) -> None:
+        while not self.is_settled:
+            for node in self._nodes.values():
+                node.effects.cancel(Timer.QDEVICE)
             self._step(self._next_instant())
 
     def _run_until(self, end: int) -> None:

@@ -117,6 +117,19 @@ class NodeModel:
         """Whether this node's quorum device is blocking the membership change."""
         return self.votequorum.waiting_for_poll and self.votequorum.has_flags(NodeFlags.QDEVICE_REGISTERED)
 
+    @property
+    def _has_vote_for_ring(self) -> bool:
+        """Whether this node's quorum device has voted yes since the latest ring formed."""
+        return self.votequorum.has_flags(NodeFlags.QDEVICE_CAST_VOTE) and not self.waits_for_device
+
+    def _cast_device_vote(self, vote: bool) -> None:
+        """Vote for the latest ring on behalf of this node's quorum device."""
+        vq = self.votequorum
+        vq.waiting_for_poll = False
+        if vq.has_flags(NodeFlags.QDEVICE_CAST_VOTE) != vote:
+            vq.set_flags(NodeFlags.QDEVICE_CAST_VOTE, vote)
+            multicasts.send_nodeinfo(vq)
+
     def _start_votequorum(self) -> None:
         vq = self.votequorum
         vq.runtime["this_node_id"] = self.nodeid

@@ -73,8 +73,9 @@ class Engine:
         self._alarm_ids = itertools.count()
         # The trio time when we last advanced the model's clock, or None if `keep_time` isn't running.
         self._synced_at: float | None = None
-        # The result of `settled_model`, until the next change.
+        # The result of `settled_model`, until the next input or the next scheduled event.
         self._forecast: Cluster | None = None
+        self._forecast_expiry = math.inf
 
     def attach(self, nodeid: int, kind: ServiceKind, receive: Callable[[Output], None]) -> Conn:
         """Connect a client to a node's service. `receive` is called with each response or event."""
@@ -133,15 +134,16 @@ class Engine:
         return self.model.now
 
     def settled_model(self) -> Cluster:
-        """Return the model as it will be once its membership changes are complete, given no further input.
+        """Return the model as it will be once its membership changes are complete, given no further faults.
 
-        The caller must not modify the result.
+        Quorum devices vote as in `Cluster._complete_rings`. The caller must not modify the result.
         """
         self._catch_up()
         if self.model._has_final_rings():
             return self.model
         # Copying is slow, and a test may call this at every step of a failover.
-        if self._forecast is None or self._forecast.now < self.model.now:
+        if self._forecast is None or self._forecast_expiry <= self.model.now:
+            self._forecast_expiry = self._next_deadline()
             self._forecast = copy.deepcopy(self.model)
             self._forecast._complete_rings()
         return self._forecast

@@ -97,8 +97,11 @@ class Simulation:
         """Return whether a node really has quorum, whatever its daemon currently reports.
 
         This is the node's state once the cluster has noticed all faults and repairs so far. It is False as
-        soon as a node is isolated, down or paused. After a membership change, a quorum device only counts
-        once it has voted for the new membership. The running cluster is not affected.
+        soon as a node is isolated, down or paused. The running cluster is not affected.
+
+        If the node's membership is changing or about to change, its quorum device only counts once it has
+        voted for the new membership. Otherwise, the result is what the node's daemon reports, even if
+        corosync has restored an old vote.
         """
         self.model.check_groups({node})
         model = self._engine.settled_model()
