@@ -9,8 +9,10 @@ from __future__ import annotations
 
 import contextlib
 import copy
+import functools
 import inspect
 import math
+import threading
 import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from dataclasses import dataclass
@@ -24,6 +26,7 @@ from ..cluster import Cluster, ClusterConfig
 from ..cluster.effects import Timer
 from ..cluster.options import file_keys
 from ..cluster.totem import totem_settings
+from ..qdevice.run import _on_vote_error
 from ..strategies import Happening
 from ..testing import SimulatedCluster, simulated_cluster
 from .virtual_loop import VirtualLoop
@@ -41,6 +44,9 @@ _MAX_REAL_CLEANUP_TIME: Final = 5
 """The real seconds that it has after that, in case it waits for a process or for real I/O."""
 
 _CONTROL_FLOW: Final = (trio.Cancelled, KeyboardInterrupt, GeneratorExit)
+
+_BUGS: Final = (AssertionError, AttributeError, NameError)
+"""The exceptions from a vote callback that fail a run. A callback may raise others to withdraw its vote."""
 
 _REACTION_TIME: Final = 17
 """The part of the default `settle_time` that doesn't depend on corosync's timeouts, in seconds."""
@@ -73,7 +79,9 @@ def check_application(
        repeated.
 
     The run stops at the first exception from an invariant or the application. That exception is raised, with
-    a note that gives the time and the events so far.
+    a note that gives the time and the events so far. An `AssertionError`, `AttributeError` or `NameError`
+    from a vote callback of `run_qdevice` counts too; other exceptions from it only withdraw the vote. An
+    exception in a thread only counts if it propagates to the application, as with `trio.to_thread`.
 
     Args:
         application: An async function, called as `application(node, address, state)` once for each node. It
@@ -179,9 +187,13 @@ def _is_changing(model: Cluster) -> bool:
 
 def _is_control_flow(error: BaseException) -> bool:
     """Return whether `error` is not a failure. We can't go by `Exception`, because of `pytest.fail`."""
+    return _is_or_contains(error, _CONTROL_FLOW)
+
+
+def _is_or_contains(error: BaseException, types: tuple[type[BaseException], ...]) -> bool:
     if isinstance(error, BaseExceptionGroup):
-        return error.subgroup(_CONTROL_FLOW) is not None
-    return isinstance(error, _CONTROL_FLOW)
+        return error.subgroup(types) is not None
+    return isinstance(error, types)
 
 
 class _Run(Generic[StateT]):
@@ -191,6 +203,7 @@ class _Run(Generic[StateT]):
         self.failure: BaseException | None = None
         """The first exception, with its note."""
         self._check = check
+        self._thread = threading.current_thread()
         self._loop = VirtualLoop(self._pass_token, self._on_blocking_call)
         self._scope = trio.CancelScope()
         # The cancel scope of each node's application, until the application exits.
@@ -233,6 +246,7 @@ class _Run(Generic[StateT]):
 
     async def _run_application(self, node: int) -> None:
         __tracebackhide__ = True
+        _on_vote_error.set(functools.partial(self._check_vote_error, node))
         try:
             with (
                 self._reporting(f"The application on node {node}"),
@@ -433,6 +447,16 @@ class _Run(Generic[StateT]):
 
     def _on_blocking_call(self, error: RuntimeError) -> None:
         self._fail(error, "The check")
+
+    def _check_vote_error(self, node: int, error: Exception) -> None:
+        __tracebackhide__ = True
+        # An event loop in another thread can inherit our context, but must not touch our cancel scope.
+        if threading.current_thread() is self._thread and _is_or_contains(error, _BUGS):
+            with (
+                self._reporting(f"The vote callback on node {node}"),
+                collapse_exception_group(levels=math.inf),
+            ):
+                reraise(error)
 
     @contextlib.contextmanager
     def _reporting(self, subject: str) -> Iterator[None]:

@@ -16,6 +16,7 @@ dead. corosync does not wait for a dead device during membership changes.
 
 from __future__ import annotations
 
+import contextvars
 import logging
 import math
 from collections.abc import Awaitable, Callable, Collection, Sequence
@@ -55,6 +56,11 @@ STORE_HUNG: Final = f"{LATE}: the lease store is not responding"
 CHANGED: Final = "the membership changed before the vote could be cast"
 
 _log = logging.getLogger(__name__)
+
+_on_vote_error: Final = contextvars.ContextVar[Callable[[Exception], None] | None](
+    "on_vote_error", default=None
+)
+"""Called with each exception from a vote callback. Only `check_application` sets this."""
 
 
 async def run_qdevice(
@@ -206,6 +212,9 @@ class _VotingLoop:
             if not isinstance(vote, bool):
                 raise TypeError(f"the vote callback must return a bool, got {vote!r}")
         except Exception as error:
+            on_error = _on_vote_error.get()
+            if on_error is not None:
+                on_error(error)
             reason = f"{DECISION_FAILED}: {type(error).__name__}: {error}"
             # I/O errors are expected, but other exceptions are probably bugs and deserve a traceback.
             is_repeat = self._last_logged == (False, reason)
