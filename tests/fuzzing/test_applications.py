@@ -97,6 +97,25 @@ def test_short_partition_costs_quorum():
         check(event("partition", (3,)), event("advance", 5.5), event("heal"), always=all_write)
 
 
+def test_sleep_reveals_overlapping_sections():
+    """The guide advises this sleep."""
+
+    async def enter_section(duration, node, address, state):
+        async with Quorum.initialize(address=address) as quorum:
+            state[node] = True
+            await quorum.getquorate()
+            await trio.sleep(duration)
+            state[node] = False
+
+    def one_inside(state, cluster):
+        assert sum(state.values()) <= 1
+
+    options = {"state_factory": dict, "always": one_inside, "settle_time": 1}
+    check(application=functools.partial(enter_section, 0), **options)
+    with pytest.raises(AssertionError):
+        check(application=functools.partial(enter_section, 0.1), **options)
+
+
 def test_instant_handover_is_no_violation():
     async def take_turns(node, address, holders):
         await cluster_status(address)
