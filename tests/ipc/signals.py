@@ -30,6 +30,14 @@ def _is_finalizing(frame: FrameType | None) -> bool:
     return False
 
 
+def can_handle_signal(frame: FrameType, event: str, argument: object) -> bool:
+    """Whether a profiler's event marks a place in the library where a signal handler could raise."""
+    if event not in ("call", "c_return") or "/votequorum_ipc/" not in frame.f_code.co_filename:
+        return False
+    # Python ignores the exceptions of a finalizer.
+    return not _is_finalizing(frame) and not isinstance(argument, GeneratorExit)
+
+
 @contextlib.contextmanager
 def signal_at(place: int, handler: Callable[[], object] | None = None) -> Iterator[None]:
     """Call `handler`, or raise `Raised`, at the library's nth place where a signal handler could run."""
@@ -37,9 +45,7 @@ def signal_at(place: int, handler: Callable[[], object] | None = None) -> Iterat
 
     def at(frame: FrameType, event: str, argument: object) -> None:
         nonlocal count
-        if event in ("call", "c_return") and "/votequorum_ipc/" in frame.f_code.co_filename:
-            if _is_finalizing(frame) or isinstance(argument, GeneratorExit):
-                return  # Python ignores exceptions raised there
+        if can_handle_signal(frame, event, argument):
             count += 1
             if count == place:
                 if handler is None:

@@ -16,11 +16,11 @@ import select
 import sys
 import types
 import weakref
-from collections.abc import Callable, Coroutine, Generator, Hashable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Hashable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from .asyncio_isolation import call_isolated
-from .backend_protocol import INFINITY, Event, TaskGroup
+from .backend_protocol import INFINITY, Args, Event, TaskGroup
 from .borrowed import BorrowedModule
 from .polling import TemporaryEpoll
 
@@ -349,6 +349,14 @@ class AsyncioBackend:
 
     async def isolated(self, function: Callable[[], Coroutine[Any, Any, None]]) -> None:
         await call_isolated(function)
+
+    def call_protected(self, function: Callable[[*Args], None], /, *args: *Args) -> None:
+        function(*args)
+
+    def await_protected(
+        self, function: Callable[[*Args], Awaitable[None]], /, *args: *Args
+    ) -> Awaitable[None]:
+        return function(*args)
 
     def is_error_in_flight(self) -> bool:
         # asyncio delivers a cancellation with `throw`, which resumes only the innermost coroutine. Until the

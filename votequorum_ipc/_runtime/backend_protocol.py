@@ -6,12 +6,14 @@ The rest of the library is written only once, as coroutines that do all their wa
 from __future__ import annotations
 
 import select
-from collections.abc import Callable, Coroutine, Hashable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Hashable, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
-from typing import TYPE_CHECKING, Any, Final, Protocol, Self
+from typing import TYPE_CHECKING, Any, Final, Protocol, Self, TypeVarTuple
 
 if TYPE_CHECKING:
     from _typeshed import HasFileno
+
+Args = TypeVarTuple("Args")
 
 INFINITY: Final = float("inf")
 
@@ -111,6 +113,18 @@ class Backend(Protocol):
 
         Any other cancellation stays in effect, even if the function swallows it.
         """
+
+    def call_protected(self, function: Callable[[*Args], None], /, *args: *Args) -> None:
+        """Call a function that must not be interrupted by Ctrl-C.
+
+        trio then raises `KeyboardInterrupt` at a checkpoint instead. The other backends just call the
+        function: asyncio turns Ctrl-C into a cancellation, and a blocking call must stay interruptible.
+        """
+
+    def await_protected(
+        self, function: Callable[[*Args], Awaitable[None]], /, *args: *Args
+    ) -> Awaitable[None]:
+        """Like `call_protected`, for an async function. Ctrl-C still ends its waits."""
 
     def is_error_in_flight(self) -> bool:
         """Return whether a caller is in an `except`, `finally` or `__aexit__` because of an exception."""

@@ -17,13 +17,13 @@ import select
 import sys
 import threading
 import time
-from collections.abc import Callable, Coroutine, Hashable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Hashable, Sequence
 from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
 from ..errors import BadHandle, Busy, Timeout, is_system_error
 from .backend import BLOCKING_RUNS, NO_LOOP, BlockingRun
-from .backend_protocol import INFINITY, Edges, Event, TaskGroup
+from .backend_protocol import INFINITY, Args, Edges, Event, TaskGroup
 from .forking import notice_fork
 from .polling import OneShotFlag, PollableFlag, new_poller
 from .run_lock import RunLock
@@ -507,6 +507,14 @@ class BlockingBackend:
 
     async def isolated(self, function: Callable[[], Coroutine[Any, Any, None]]) -> None:
         await function()
+
+    def call_protected(self, function: Callable[[*Args], None], /, *args: *Args) -> None:
+        function(*args)
+
+    def await_protected(
+        self, function: Callable[[*Args], Awaitable[None]], /, *args: *Args
+    ) -> Awaitable[None]:
+        return function(*args)
 
     def is_error_in_flight(self) -> bool:
         return sys.exception() is not None

@@ -39,7 +39,7 @@ _busy: Final[set[int]] = set()
 _forks: Final[list[int]] = []
 """The parent's pid, once for each fork that is in progress."""
 _this_thread: Final = threading.local()
-_files: Final = weakref.WeakSet[_File]()
+_files: Final[set[weakref.ref[_File]]] = set()
 _handlers: Final[list[Callable[[], None]]] = []
 
 
@@ -62,7 +62,8 @@ def delays_fork(function: Callable[P, T]) -> Callable[P, T]:
 
 def close_in_child(file: _File) -> None:
     """Close a forked child's copy of `file`. Closing it twice must be harmless."""
-    _files.add(file)
+    # The callback of a `WeakSet` is a Python function, and a `KeyboardInterrupt` in it would be lost.
+    _files.add(weakref.ref(file, _files.discard))
 
 
 def call_in_child(handler: Callable[[], None]) -> None:
@@ -101,8 +102,10 @@ def _start_child() -> None:
     _busy.clear()
     for handler in _handlers:
         handler()
-    for file in list(_files):
-        file.close()
+    for reference in list(_files):
+        file = reference()
+        if file is not None:
+            file.close()
     _files.clear()
     # Until now, a finalizer or a signal handler that interrupts us must still notice the fork.
     _forks.clear()

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Seque
 from typing import TYPE_CHECKING, Any, Final
 
 from .._util.exception_groups import collapse_exception_group
-from .backend_protocol import Event, TaskGroup
+from .backend_protocol import Args, Event, TaskGroup
 from .borrowed import BorrowedModule
 
 if TYPE_CHECKING:
@@ -42,6 +42,14 @@ def random_clock_offset() -> float:
 def _offset_of_run() -> trio.lowlevel.RunVar[float | None]:
     # Created on first use, because this module must not import trio.
     return trio.lowlevel.RunVar("clock_offset")
+
+
+def _call(function: Callable[[*Args], None], /, *args: *Args) -> None:
+    function(*args)
+
+
+async def _await(function: Callable[[*Args], Awaitable[None]], /, *args: *Args) -> None:
+    await function(*args)
 
 
 class _Edges:
@@ -86,6 +94,10 @@ class TrioBackend:
         self.let_others_run = trio.lowlevel.cancel_shielded_checkpoint
         self.wait_readable = trio.lowlevel.wait_readable
         self.wait_writable = trio.lowlevel.wait_writable
+        # trio marks the code object, and callees inherit the protection. If we marked the functions that all
+        # backends share, a blocking call inside a trio task would ignore Ctrl-C.
+        self.call_protected = trio.lowlevel.enable_ki_protection(_call)
+        self.await_protected = trio.lowlevel.enable_ki_protection(_await)
 
     def move_on_after(self, seconds: float) -> trio.CancelScope:
         # trio.move_on_after() rejects negative timeouts.

@@ -5,6 +5,9 @@ Any number of tasks can share a connection. The connection itself doesn't start 
 `Connection` provides the public API, and delegates to three objects. `Exchange` tracks requests, responses
 and events. `Waiting` schedules the tasks that are waiting on the connection. `Lifetime` owns the state (open,
 closing, closed or forked) and the resources.
+
+trio can raise `KeyboardInterrupt` anywhere in a task, which could leave a message half sent, or wake a task
+twice. Everything that uses `Waiting` therefore runs through `Backend.call_protected` or `await_protected`.
 """
 
 from __future__ import annotations
@@ -118,15 +121,18 @@ class Connection:
         if rollback is not None:
             call.rollback = rollback
             call.deferred = True
+        await self._backend.await_protected(self._run_call, call)
+        if call.error is not None:
+            raise call.error
+        return call.response
+
+    async def _run_call(self, call: PendingCall) -> None:
         try:
             self._waiting.start(call)
             await self._wait_for(call)
         except BaseException:
             self._abandon([call])
             raise
-        if call.error is not None:
-            raise call.error
-        return call.response
 
     async def request_all(
         self, messages: Iterable[bytes], *, response_size: int | None = None
@@ -150,7 +156,7 @@ class Connection:
         if not calls:
             await self._backend.checkpoint()
             return []
-        await self._send_and_wait(calls)
+        await self._backend.await_protected(self._run_batch, calls)
         return [call.error or call.response for call in calls]
 
     async def request_pair(
@@ -186,6 +192,13 @@ class Connection:
 
         calls[0].follow_up = prepare_follow_up
         try:
+            await self._backend.await_protected(self._run_pair, calls)
+        finally:
+            calls[0].follow_up = None  # break the reference cycle
+        return [call.response for call in calls]
+
+    async def _run_pair(self, calls: list[PendingCall]) -> None:
+        try:
             self._exchange.queue(calls)
             for call in calls:  # the list grows when the first response arrives
                 self._waiting.send()
@@ -195,9 +208,6 @@ class Connection:
         except BaseException:
             self._abandon(calls)
             raise
-        finally:
-            calls[0].follow_up = None  # break the reference cycle
-        return [call.response for call in calls]
 
     async def _request_optional(
         self, message: bytes, probe: bytes, is_probe_response: Callable[[bytes], bool], *, response_size: int
@@ -212,15 +222,18 @@ class Connection:
         call.is_skipped_by = is_probe_response
         probe_call = self._new_call(probe, response_size)
         probe_call.wanted = False
+        await self._backend.await_protected(self._run_with_probe, call, probe_call)
+        if call.error is not None:
+            raise call.error
+        return call.response or None
+
+    async def _run_with_probe(self, call: PendingCall, probe_call: PendingCall) -> None:
         try:
             self._waiting.send([call, probe_call])
             await self._wait_for(call)
         except BaseException:
             self._abandon([call])
             raise
-        if call.error is not None:
-            raise call.error
-        return call.response or None
 
     async def send(self, message: bytes, *, refuse_if_paused: bool = False) -> None:
         """Send a message that doesn't get a response, and return once it is sent.
@@ -238,11 +251,11 @@ class Connection:
         call = self._new_call(message, 0)
         call.cost = 0
         call.refuse_if_paused = refuse_if_paused
-        await self._send_and_wait([call])
+        await self._backend.await_protected(self._run_batch, [call])
         if call.error is not None:
             raise call.error
 
-    async def _send_and_wait(self, calls: Sequence[PendingCall]) -> None:
+    async def _run_batch(self, calls: Sequence[PendingCall]) -> None:
         try:
             self._waiting.send(calls)
             # Calls normally complete in order, so waiting for the last one is usually enough.
@@ -286,7 +299,7 @@ class Connection:
         call = self._new_call(message, response_size)
         if self._exchange.error is None and self._lifetime.is_accessible():
             call.wanted = False
-            self._waiting.send([call])
+            self._backend.call_protected(self._waiting.send, [call])
 
     def _new_call(
         self, message: bytes, response_size: int | None, deferred: bool = False, undo: Undo | None = None
@@ -339,7 +352,7 @@ class Connection:
         If the queue is empty and the connection has failed, raise the same error as `next_event`.
         """
         self._lifetime.check_open()
-        self._waiting.poll()
+        self._backend.call_protected(self._waiting.poll)
         count = len(self._events)
         if not count:
             self._lifetime.check_connected()
@@ -364,7 +377,7 @@ class Connection:
         """Return True if an event is pending or the connection is unusable. Doesn't consume the event."""
         if self._events.size or not self._lifetime.is_accessible():
             return True
-        self._waiting.poll()
+        self._backend.call_protected(self._waiting.poll)
         return bool(self._events.size) or self._exchange.error is not None
 
     async def wait_for_news(self) -> None:
@@ -376,6 +389,9 @@ class Connection:
         if self.has_news():
             await self._backend.checkpoint()
             return
+        await self._backend.await_protected(self._wait_for_event)
+
+    async def _wait_for_event(self) -> None:
         waiter = Waiter()
         try:
             self._exchange.add_event_waiter(waiter)

@@ -161,6 +161,9 @@ class Lifetime:
         if self.state is not OPEN:
             return
         self.check_open()
+        await self._backend.await_protected(self._wait_and_close)
+
+    async def _wait_and_close(self) -> None:
         try:
             self.state = State.CLOSING
             self._poll()
@@ -186,7 +189,7 @@ class Lifetime:
     def _poll(self) -> None:
         """Find out whether the daemon is still there, and which responses it still owes us."""
         if self._exchange.error is None:
-            self._waiting.poll()
+            self._backend.call_protected(self._waiting.poll)
 
     @delays_fork
     def _release(self) -> None:

@@ -37,7 +37,7 @@ async def wait_for_any(
         await backend.checkpoint()
         return True
     with backend.move_on_after(seconds):
-        await backend.wait_for_any(connections, interrupt)
+        await backend.await_protected(backend.wait_for_any, connections, interrupt)
     return any(connection.has_news() for connection in connections)
 
 
