@@ -15,6 +15,7 @@ from tests.conftest import AnyDaemon
 from tests.support import wait_for_queued_events
 from votequorum_ipc import (
     BadHandle,
+    Cpg,
     DispatchFlags,
     ExpectedVotesNotification,
     InvalidParam,
@@ -24,7 +25,7 @@ from votequorum_ipc import (
     TryAgain,
     Votequorum,
 )
-from votequorum_ipc._runtime.backend import checkpoint, current
+from votequorum_ipc._runtime.backend import checkpoint, current, move_on_after
 
 
 @pytest.fixture
@@ -275,3 +276,18 @@ async def test_dispatch_returns_if_handle_is_finalized(any_shm_daemon):
     async with task_group() as group:
         group.start(dispatch)
     assert results == [None]
+
+
+@pytest.mark.parametrize(("method", "args"), [("dispatch", []), ("next_event", []), ("mcast", [b"late"])])
+@all_backends()
+async def test_retry_after_finalize_is_cancellable(any_shm_daemon, method, args):
+    async with Cpg.initialize() as handle:
+        await handle.join("group")
+    call = getattr(handle, method)
+    with pytest.raises(BadHandle):
+        await call(*args)
+    with move_on_after(0) as scope:
+        for _ in range(100):
+            with contextlib.suppress(BadHandle):
+                await call(*args)
+    assert scope.cancelled_caught

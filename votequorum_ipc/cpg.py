@@ -25,7 +25,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterator
 from typing import Any, Final, TypeVar
 
 from ._echoes import Echoes
-from ._runtime.backend import keep_error, move_on_after
+from ._runtime.backend import checkpoint, keep_error, move_on_after
 from ._runtime.backend_protocol import INFINITY
 from ._runtime.silence import sleep_for_daemon
 from .errors import (
@@ -438,6 +438,8 @@ class Cpg(Handle[CpgEvent]):
             FailedOperation: The events that you have read show that corosync dropped an earlier message. This
                 message was not sent. The handle remains usable.
         """
+        if self._finalized:
+            await checkpoint()  # A loop that retries the call must be cancellable.
         self._check_can_send()
         buffer = as_buffer(message, "message")
         size = buffer_size(buffer, "message")

@@ -291,8 +291,11 @@ class Handle(Generic[EventT]):
             InvalidParam: `flags` is not a `DispatchFlags` value.
             Library: The connection to the daemon was lost.
         """
-        self._connection._lifetime.check_open()
-        await checkpoint()
+        lifetime = self._connection._lifetime
+        was_accessible = lifetime.is_accessible()
+        await checkpoint()  # even if we fail, so that a loop that retries the call can be cancelled
+        if not was_accessible:
+            lifetime.check_open()
         await self._dispatch(flags, inspect.isawaitable)
 
     async def _dispatch(self, flags: DispatchFlags, is_awaited: Callable[[Any], bool]) -> None:
@@ -316,7 +319,7 @@ class Handle(Generic[EventT]):
                 if not is_delivered:
                     self._put_back(event)
             if self._finalized_by == threading.get_ident():
-                raise BadHandle("this handle was finalized by a callback")
+                raise BadHandle("this handle was finalized by a callback, or while one was running")
             if only_one:
                 return
             if self._connection.has_news():
