@@ -23,6 +23,7 @@ from __future__ import annotations
 import contextlib
 import select
 import socket
+import struct
 from collections.abc import Sequence
 from typing import Any, Final
 
@@ -45,6 +46,10 @@ _SEND_BUFFER_RESERVE: Final = 32
 
 _DATAGRAM_OVERHEAD: Final = 1024
 """An upper bound on the socket buffer space that a datagram needs in addition to its data, in bytes."""
+
+# The server could clear O_NONBLOCK through the file descriptors that `_keep_sockets_bound` passes to it.
+_RECEIVE_FLAGS: Final = socket.MSG_DONTWAIT
+_SEND_FLAGS: Final = socket.MSG_DONTWAIT | socket.MSG_NOSIGNAL
 
 
 class SocketTransport(Transport):
@@ -70,6 +75,7 @@ class SocketTransport(Transport):
             cleanup.callback(self.event_socket.close)
             for sock in (self.request_socket, self.event_socket, setup_socket):
                 epoll.register(sock, EDGES)
+            self._keep_sockets_bound()
             cleanup.pop_all()
         self.files = [self._control]
         self._decrement_responses = atomic_adder(self._control, _RESPONSE_SENT, -1)
@@ -81,6 +87,21 @@ class SocketTransport(Transport):
         # The server drops a response if it doesn't fit into the server's socket buffer. We can't query that
         # buffer, but ours is the same size.
         self.response_capacity = buffer_size // 2
+
+    def _keep_sockets_bound(self) -> None:
+        """Make our datagram sockets outlive this process, until the server closes the connection.
+
+        libqb connects to a socket when it first sends to it. If the socket is gone by then, the whole server
+        sleeps for a second per message. So we pass both sockets to the server's event socket, which it never
+        reads, and the kernel keeps them open in that socket's queue.
+        """
+        fds = struct.pack("2i", self.request_socket.fileno(), self.event_socket.fileno())
+        try:
+            self.event_socket.sendmsg([b""], [(socket.SOL_SOCKET, socket.SCM_RIGHTS, fds)], _SEND_FLAGS)
+        except OSError as error:
+            # The connection also works if the kernel refuses, for example with ETOOMANYREFS.
+            if not is_system_error(error):
+                raise
 
     def cost(self, response_size: int) -> int:
         return response_size + _DATAGRAM_OVERHEAD
@@ -99,7 +120,7 @@ class SocketTransport(Transport):
         if is_first:
             self._control.words[_REQUEST_SENT] = 1
         try:
-            self.request_socket.send(message, socket.MSG_NOSIGNAL)
+            self.request_socket.send(message, _SEND_FLAGS)
         except OSError as error:
             if is_first:
                 self._control.words[_REQUEST_SENT] = 0
@@ -131,7 +152,7 @@ class SocketTransport(Transport):
 
     def _receive(self, sock: socket.socket) -> bytes | None:
         try:
-            message = sock.recv(self._max_msg_size + 1)
+            message = sock.recv(self._max_msg_size + 1, _RECEIVE_FLAGS)
         except (BlockingIOError, ConnectionError):
             # Disconnects are detected on the setup socket.
             return None

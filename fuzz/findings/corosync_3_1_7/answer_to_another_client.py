@@ -1,10 +1,10 @@
-"""If a client overstates its request count and then disconnects, the next client receives its response.
+"""If a client disconnects while a deferred response is pending, the next client receives that response.
 
 Effect: the stray response arrives in the middle of the next client's handshake, so that client is refused.
 The daemon appears to write to a closed file descriptor whose number has been reused. Before that, it stalls
 for up to three seconds while it tries to connect to the first client's socket.
 Requires: an authorized user, `system { qb_ipc_type: socket }`, and one request. The bug depends on timing, so
-it may take several attempts.
+it may take several attempts. These steps overstate the request count, but the bug doesn't need that.
 Log: "[QB] socket connect-on-send", once per second.
 """
 
