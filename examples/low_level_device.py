@@ -62,7 +62,7 @@ if __name__ == "__main__":
     exit_status = 0
     address = sys.argv[1] if len(sys.argv) > 1 else None
     try:
-        # A KeyboardInterrupt in the middle of a request would close the connection that the cleanup needs.
+        # Without this flag, Ctrl-C could skip the cleanup, for example just before a `try`.
         trio.run(main, address, restrict_keyboard_interrupt_to_checkpoints=True)
     except* CsError as group:
         print(f"the device stopped: {group.exceptions[0]}", file=sys.stderr)

@@ -74,5 +74,5 @@ async def main(address: str | None) -> None:
 
 if __name__ == "__main__":
     address = sys.argv[1] if len(sys.argv) > 1 else None
-    # A KeyboardInterrupt in the middle of a request would close the connection that the cleanup needs.
+    # Without this flag, Ctrl-C could skip the cleanup, for example just before a `try`.
     trio.run(main, address, restrict_keyboard_interrupt_to_checkpoints=True)

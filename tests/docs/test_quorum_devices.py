@@ -78,7 +78,7 @@ async def test_minimal_example_casts_a_vote() -> None:
 
     started: list[Any] = []
     code = compile(source.replace("import trio\n", ""), "quorum-devices.md", "exec")
-    exec(code, {"trio": SimpleNamespace(run=lambda *run: started.extend(run)), **locals()})
+    exec(code, {"trio": SimpleNamespace(run=lambda *run, **options: started.extend(run)), **locals()})
     run, name, vote = started
     async with (
         simulated_cluster(nodes=2, device=DeviceConfig(votes=1)) as cluster,

@@ -5,7 +5,7 @@ async def vote(view: View) -> bool:  # Called periodically, and immediately afte
     return await my_storage_is_mine(view.members)
 
 
-trio.run(run_qdevice, "shared-disk", vote)
+trio.run(run_qdevice, "shared-disk", vote, restrict_keyboard_interrupt_to_checkpoints=True)
 ```
 
 `run_qdevice` runs the polling loop, and `QuorumDevice` is for programs that need their own loop. `Lease` and

@@ -79,7 +79,9 @@ async def run_qdevice(
     """Run this node's quorum device until cancelled. The callback decides whether the device votes.
 
     ```python
-    asyncio.run(run_qdevice("shared-disk", vote))  # or trio.run(run_qdevice, "shared-disk", vote)
+    asyncio.run(run_qdevice("shared-disk", vote))
+    # Or, under trio:
+    trio.run(run_qdevice, "shared-disk", vote, restrict_keyboard_interrupt_to_checkpoints=True)
     ```
 
     `vote` is called periodically, and immediately after each membership change. If the membership changes
