@@ -1,8 +1,8 @@
 """`Layout` defines one message, and `ServiceMessages` collects all the messages of a service.
 
-Each message is defined by a `construct.Struct` that mirrors the C struct, including its padding. We use this
-definition to encode and decode the message at run time. We also use it to generate the tables in the
-specification and the strategies for fuzzing.
+Each message is defined by a `construct.Struct` that mirrors the C struct, including its padding. We derive
+the message's encoder and decoder from this definition; see `fast_struct`. We also use it to generate the
+tables in the specification and the strategies for fuzzing.
 """
 
 from __future__ import annotations
