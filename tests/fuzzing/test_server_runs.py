@@ -421,6 +421,14 @@ def test_correct_worker_passes_grace_period(server, worker, grace):
     assert check.run(HOSTILE, runs.Run(DEADLINE, is_reported=False, grace=grace)) is None
 
 
+def test_next_case_waits_for_blocked_child(server, monkeypatch):
+    """The child has inherited the listening socket."""
+    monkeypatch.setattr("votequorum_ipc.fuzzing.command.STOP_TIMEOUT", DEADLINE)
+    command = ["env", "BLOCKS=1", *server(worker="fork")]
+    check_server(command, ADDRESS, HOSTILE)
+    check_server(command, ADDRESS, HARMLESS)
+
+
 def reduced(monkeypatch, command, steps, **options):
     """Return the shorter attack in the report, if hypothesis has no time to shrink."""
     monkeypatch.setattr(runs, "SHRINK_LIMIT", 0)

@@ -18,6 +18,7 @@ from ..ipc.diagnosis import listening_sockets
 from ..ring.files import SHM_DIRECTORY
 from ..strategies.services import Service, service_names
 from .processes import Stopwatch, describe_exit, is_busy, output_excerpt, process_state, wait_for_exit
+from .starting import Retries
 
 START_TIMEOUT: Final = 10.0
 """How long to wait for a server to start listening, in seconds."""
@@ -85,9 +86,11 @@ def started_server(
     names = None
     if services is not None:
         names = service_names(services)
-    sockets_before = _listening()
-    if _services_among(sockets_before, address, names or KNOWN_SERVICES):
-        raise RuntimeError(f"another server is already listening at {address}")
+    # A child of the previous case's server keeps the socket open until it has finished its job.
+    retries = Retries(STOP_TIMEOUT)
+    while _services_among(sockets_before := _listening(), address, names or KNOWN_SERVICES):
+        if not retries.wait():
+            raise RuntimeError(f"another server is already listening at {address}")
 
     files_before = set(Path(SHM_DIRECTORY).glob("qb-*"))
     with tempfile.TemporaryFile() as output:
