@@ -61,6 +61,8 @@ def check(service, message, fields, size):
         assert fields["track_flags"] < 8
     if "key_name" in fields:
         assert re.fullmatch(r"[\w./:-]+", fields["key_name"], re.ASCII)
+        is_prefix = fields.get("track_type", 0) & 8
+        assert is_prefix or len(fields["key_name"]) >= 3
     for name in fields.keys() & {"name", "oldname", "newname"}:
         assert fields[name]
     if message in CHECKS:

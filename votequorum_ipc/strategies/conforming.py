@@ -6,6 +6,7 @@ A field without a rule may have any value that its type can hold.
 from __future__ import annotations
 
 import errno
+import itertools
 from collections.abc import Mapping
 from typing import Any, Final
 
@@ -35,8 +36,7 @@ def _flags(count: int) -> st.SearchStrategy[int]:
 
 
 _OK: Final = _codes(CsErrorCode.OK)
-_ALL_ERRORS: Final = [code for code in CsErrorCode if code != CsErrorCode.OK]
-_ERRORS: Final = _codes(*[code for code in _ALL_ERRORS if code != CsErrorCode.MESSAGE_ERROR])
+_ERRORS: Final = [code for code in CsErrorCode if code not in (CsErrorCode.OK, CsErrorCode.MESSAGE_ERROR)]
 """Only `qdevice_poll` fails with MESSAGE_ERROR. Clients also use that code for a malformed response."""
 
 _HANDSHAKE_ERRORS: Final = _codes(
@@ -87,7 +87,7 @@ _RULES: Final[Mapping[Layout, Rules]] = {
     cmap.ADJUST_INT: {"key_name": allowed.KEYS},
     cmap.ITER_INIT: {"prefix": allowed.KEY_PREFIXES},
     cmap.ITER_NEXT_RESPONSE: {"key_name": allowed.KEYS, ("value_len", "type"): allowed.value_descriptions()},
-    cmap.TRACK_ADD: {"key_name": allowed.KEYS, "track_type": _flags(4)},
+    cmap.TRACK_ADD: {("track_type", "key_name"): allowed.tracked_keys(_flags(4))},
     cmap.SET_CURRENT_MAP: {"map": _codes(cmap.MAP_DEFAULT, cmap.MAP_STATS)},
     cmap.NOTIFY_CALLBACK: {
         "key_name": allowed.KEYS,
@@ -128,7 +128,6 @@ _RULES: Final[Mapping[Layout, Rules]] = {
 """The rules for requests, events and successful responses. A rule for `error` covers the failures too."""
 
 _ERROR_RULES: Final[Mapping[Layout, Rules]] = {
-    votequorum.STATUS_RESPONSE: {"error": _codes(*_ALL_ERRORS)},
     votequorum.QDEVICE_GET_EXTRA_INFO_RESPONSE: {"extra_info": _NO_BYTES},
     quorum.MODEL_GETTYPE_RESPONSE: {"quorum_type": BOOLEANS},
     cmap.GET_RESPONSE: {"value": _NO_BYTES},
@@ -136,6 +135,42 @@ _ERROR_RULES: Final[Mapping[Layout, Rules]] = {
     cfg.NODESTATUSGET_RESPONSE: {"error": _codes(CsErrorCode.FAILED_OPERATION, CsErrorCode.NOT_SUPPORTED)},
 }
 """The rules for error responses. The other fields of their bodies are uninitialized."""
+
+_USUAL_ERRORS: Final[Mapping[Layout, list[CsErrorCode]]] = {
+    votequorum.STATUS_RESPONSE: [
+        CsErrorCode.NOT_EXIST,
+        CsErrorCode.INVALID_PARAM,
+        CsErrorCode.EXIST,
+        CsErrorCode.MESSAGE_ERROR,
+        CsErrorCode.ACCESS,
+        CsErrorCode.NAME_NOT_FOUND,
+        CsErrorCode.TRY_AGAIN,
+    ],
+    votequorum.GETINFO_RESPONSE: [CsErrorCode.NOT_EXIST],
+    votequorum.QDEVICE_GET_EXTRA_INFO_RESPONSE: [CsErrorCode.NOT_EXIST, CsErrorCode.ACCESS],
+    quorum.TRACKSTART_RESPONSE: [CsErrorCode.EXIST],
+    quorum.MODEL_GETTYPE_RESPONSE: [CsErrorCode.INVALID_PARAM],
+    cmap.SET_RESPONSE: [CsErrorCode.ACCESS, CsErrorCode.INVALID_PARAM, CsErrorCode.NAME_TOO_LONG],
+    cmap.DELETE_RESPONSE: [CsErrorCode.NOT_EXIST, CsErrorCode.ACCESS],
+    cmap.GET_RESPONSE: [CsErrorCode.NOT_EXIST, CsErrorCode.INVALID_PARAM],
+    cmap.ADJUST_INT_RESPONSE: [CsErrorCode.NOT_EXIST, CsErrorCode.ACCESS, CsErrorCode.INVALID_PARAM],
+    cmap.ITER_NEXT_RESPONSE: [CsErrorCode.NO_SECTIONS, CsErrorCode.BAD_HANDLE],
+    cmap.ITER_FINALIZE_RESPONSE: [CsErrorCode.BAD_HANDLE],
+    cmap.TRACK_ADD_RESPONSE: [CsErrorCode.INVALID_PARAM],
+    cmap.TRACK_DELETE_RESPONSE: [CsErrorCode.BAD_HANDLE],
+    cmap.SET_CURRENT_MAP_RESPONSE: [CsErrorCode.BUSY, CsErrorCode.NOT_EXIST],
+    cfg.KILLNODE_RESPONSE: [CsErrorCode.NOT_EXIST],
+    cfg.TRYSHUTDOWN_RESPONSE: [CsErrorCode.BUSY, CsErrorCode.EXIST],
+    cfg.REPLYTOSHUTDOWN_RESPONSE: [CsErrorCode.ACCESS],
+    cfg.GET_NODE_ADDRS_RESPONSE: [CsErrorCode.NOT_EXIST],
+    cfg.RELOAD_CONFIG_RESPONSE: [CsErrorCode.INVALID_PARAM],
+    cpg.JOIN_RESPONSE: [CsErrorCode.EXIST, CsErrorCode.TRY_AGAIN, CsErrorCode.BUSY],
+    cpg.LEAVE_RESPONSE: [CsErrorCode.NOT_EXIST, CsErrorCode.BUSY],
+    cpg.ITERATION_NEXT_RESPONSE: [CsErrorCode.NO_SECTIONS, CsErrorCode.LIBRARY],
+    cpg.ITERATION_FINALIZE_RESPONSE: [CsErrorCode.LIBRARY],
+    cpg.PARTIAL_MCAST_RESPONSE: [CsErrorCode.TRY_AGAIN, CsErrorCode.INTERRUPT, CsErrorCode.NOT_EXIST],
+}
+"""The errors that corosync sends in normal operation, and that programs therefore treat specially."""
 
 
 def conforming_fields(layout: Layout) -> st.SearchStrategy[dict[str, Any]]:
@@ -145,9 +180,15 @@ def conforming_fields(layout: Layout) -> st.SearchStrategy[dict[str, Any]]:
     if layout.kind is not Kind.RESPONSE or "error" in rules:
         return successes
     failures = _following(
-        ERROR_LAYOUTS.get(layout, layout), {"error": _ERRORS, **_ERROR_RULES.get(layout, {})}
+        ERROR_LAYOUTS.get(layout, layout), {"error": _errors(layout), **_ERROR_RULES.get(layout, {})}
     )
     return weighted((4, successes), (1, failures))
+
+
+def _errors(layout: Layout) -> st.SearchStrategy[int]:
+    """Generate error codes. If a response has usual errors, they make up about two thirds."""
+    usual = itertools.islice(itertools.cycle(_USUAL_ERRORS.get(layout, [])), 2 * len(_ERRORS))
+    return _codes(*usual, *_ERRORS)
 
 
 def _following(layout: Layout, rules: Rules) -> st.SearchStrategy[dict[str, Any]]:

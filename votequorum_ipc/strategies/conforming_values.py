@@ -83,7 +83,7 @@ NODE_IDS: Final = integers_between(1, _MAX_UINT32)
 NODE_STATES: Final = st.sampled_from([1, 2, 3])
 RING_IDS: Final = st.builds(RingId, NODE_IDS, integers("Q"))
 DEVICE_NAMES: Final = _non_empty_texts(QDEVICE_MAX_NAME_LEN - 1)
-MEMBERS: Final = lists_of(c.Int32un, PROCESSOR_COUNT_MAX).map(_distinct)
+MEMBERS: Final = st.builds(_distinct, lists_of(c.Int32un, PROCESSOR_COUNT_MAX))
 
 _LEFT_NODES: Final = _often_empty(MEMBERS)
 _NODE_TABLE: Final = named_fields(QUORUM_NOTIFICATION)["node_list"]
@@ -121,6 +121,8 @@ def node_changes(draw: st.DrawFn) -> tuple[tuple[int, ...], ...]:
 # --- cmap ---
 
 _KEY_CHARACTERS: Final = (string.ascii_letters + string.digits + "._-/:").encode()
+_MIN_KEY_LENGTH: Final = 3
+"""corosync's ICMAP_KEYNAME_MINLEN."""
 
 
 def _key_name(raw: bytes) -> str:
@@ -129,8 +131,17 @@ def _key_name(raw: bytes) -> str:
 
 
 KEY_PREFIXES: Final = byte_strings(MarName.LONGEST).map(_key_name)
-KEYS: Final = KEY_PREFIXES.map(lambda name: name or "a")
+KEYS: Final = KEY_PREFIXES.map(lambda name: name.ljust(_MIN_KEY_LENGTH, "a"))
 BUFFER_SIZES: Final = lengths(cmap.VALUE_MAXLEN)
+
+
+@st.composite
+def tracked_keys(draw: st.DrawFn, track_types: st.SearchStrategy[int]) -> tuple[int, str]:
+    """Generate the flags of a tracker, and its key or prefix. A prefix may be shorter than a key."""
+    track_type = draw(track_types)
+    if track_type & TrackType.PREFIX:
+        return track_type, draw(KEY_PREFIXES) or "a"
+    return track_type, draw(KEYS)
 
 
 def _values_of_type(value_type: ValueType) -> st.SearchStrategy[tuple[int, bytes]]:
