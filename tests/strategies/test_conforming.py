@@ -15,10 +15,11 @@ from protocol_specs import conversations
 from protocol_specs import frames as vectors
 from tests.strategies import specification
 from tests.strategies.sampling import sample
-from votequorum_ipc import CsError, DispatchFlags, blocking, wire
+from votequorum_ipc import CsError, DispatchFlags, NameTooLong, blocking, wire
 from votequorum_ipc.fuzzing.server import running_server
 from votequorum_ipc.strategies import ServerScript, almost_valid, cases, valid
 from votequorum_ipc.strategies.cases import Frame, Reply, SendEvent
+from votequorum_ipc.strategies.combinators import independent
 from votequorum_ipc.strategies.messages import MESSAGES
 from votequorum_ipc.wire import Kind
 
@@ -118,6 +119,7 @@ VARIETY = {
     ),
     "device": ("votequorum", "quorum_notification event", lambda fields: (0, 0) in fields["node_list"]),
     "full table": ("votequorum", "quorum_notification event", lambda fields: len(fields["node_list"]) == 386),
+    "short prefix": ("cmap", "track_add request", lambda fields: len(fields["key_name"]) == 1),
     "empty value": ("cmap", "get response", lambda fields: fields["value_len"] == 0),
     "spare buffer": ("cmap", "get response", lambda fields: fields["value_len"] < len(fields["value"])),
     "IPv6": ("cfg", "get_node_addrs response", lambda fields: fields["family"] == socket.AF_INET6),
@@ -137,6 +139,23 @@ def test_rare_shape_is_generated(name):
     messages = valid(services=service, messages=message, conforming=True)
     frame = find(messages, lambda frame: is_success(frame) and condition(frame.fields), settings=SEARCH)
     assert is_allowed(frame)
+
+
+@pytest.mark.parametrize(
+    ("message", "field"), [("notification event", "view_list"), ("getinfo response", "qdevice_name")]
+)
+def test_field_is_rarely_empty(message, field):
+    frames = sample(valid(messages=message, conforming=True), 400)
+    assert sum(not frame.fields[field] for frame in frames) < 0.4 * len(frames)
+
+
+def test_shortest_key_matches_daemon(any_shm_daemon):
+    key = min((frame.fields["key_name"] for frame in conforming("cmap", "set request")), key=len)
+    with blocking.Cmap.initialize() as cmap:
+        cmap.set(key, "value")
+        cmap.delete(key)
+        with pytest.raises(NameTooLong):
+            cmap.set(key[:-1], "value")
 
 
 def test_short_error_can_be_pasted_and_mutated():
@@ -179,7 +198,23 @@ CALLS = {
 }
 """The call that receives each response whose body a client interprets."""
 
+FAILING_CALLS = {
+    ("votequorum", "getinfo response"): lambda client: client.getinfo(99),
+    ("cfg", "get_node_addrs response"): lambda client: client.get_node_addrs(99),
+}
+
 EVENTS = [key for key, layout in MESSAGES.items() if layout.kind is Kind.EVENT]
+
+
+@pytest.mark.parametrize(("service", "message"), FAILING_CALLS)
+def test_real_error_is_frequent(shm_daemon, service, message):
+    initialize, _ = CLIENTS[service]
+    with initialize() as client, pytest.raises(CsError) as failure:
+        FAILING_CALLS[service, message](client)
+    # Near-copies of a few examples would distort the count.
+    frames = sample(independent(valid(services=service, messages=message, conforming=True)), 250)
+    errors = [frame.fields["error"] for frame in frames if not is_success(frame)]
+    assert errors.count(failure.value.code) > len(errors) / 5
 
 
 @contextlib.contextmanager

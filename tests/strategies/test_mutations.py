@@ -2,11 +2,11 @@
 
 import construct as c
 import pytest
-from hypothesis import Phase, find, settings
+from hypothesis import Phase, assume, find, given, seed, settings
 from hypothesis import strategies as st
 
 from tests.strategies.sampling import sample
-from votequorum_ipc.strategies import Frame, Lie, almost_valid, valid
+from votequorum_ipc.strategies import Frame, Lie, almost_valid, fuzz_settings, valid
 from votequorum_ipc.strategies.mutations import mutation_sites
 from votequorum_ipc.wire import ServiceMessages, votequorum
 from votequorum_ipc.wire.fields import CharArray, MarCpgName, MarName
@@ -81,3 +81,31 @@ def test_simplest_mutation_changes_field():
     """A test that assumes `Lie.FIELD` needs hypothesis's first, simple examples to pass its health check."""
     cases = sample(almost_valid(valid(messages="getinfo response")), 200)
     assert sum(case.lie is Lie.FIELD for case in cases[:20]) >= 8
+
+
+def test_rare_mutation_can_be_assumed():
+    @seed(1)
+    @settings(fuzz_settings, max_examples=15, database=None)
+    @given(almost_valid(valid(messages="getquorate response")))
+    def check(case):
+        assume(case.lie is Lie.SIZE)
+
+    check()
+
+
+def test_started_cases_reach_test():
+    messages = almost_valid(valid(messages="getquorate response"))
+    started = []
+
+    @st.composite
+    def counted(draw):
+        started.append(None)
+        return draw(messages)
+
+    cases = sample(counted(), 200)
+    assert len(started) < 1.1 * len(cases)
+
+
+def test_mutations_rarely_repeat():
+    cases = sample(almost_valid(valid(messages="getinfo response")), 200)
+    assert len({(case.lie, case.field, case.value) for case in cases}) > 100

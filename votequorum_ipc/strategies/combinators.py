@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import itertools
 from collections.abc import Mapping
 from typing import Any, Final, TypeVar
 
@@ -15,6 +16,7 @@ RARELY: Final = st.sampled_from([False, False, False, True])
 
 _NONCES: Final = st.binary(min_size=8, max_size=8)
 _SALTS: Final = st.sampled_from(range(1024))
+_CASE_COUNTERS: Final = st.shared(st.builds(itertools.count))
 
 
 def weighted(*choices: tuple[int, st.SearchStrategy[T]]) -> st.SearchStrategy[T]:
@@ -68,9 +70,29 @@ def as_tuples(lists: st.SearchStrategy[list[Any]]) -> st.SearchStrategy[tuple[An
 
 
 @st.composite
-def independent(
-    draw: st.DrawFn, cases: st.SearchStrategy[T], *, reject_repeats: bool = False, keep_warm_up: bool = False
-) -> T:
+def _attempts(draw: st.DrawFn) -> int:
+    """Count from 0 in each case, without making a choice."""
+    return next(draw(_CASE_COUNTERS))
+
+
+_EMPTY_DISCARD: Final = _attempts().filter(bool)
+"""Discards a case's first attempt. The predicate must be stateless, because the shrinker calls it too."""
+
+
+@st.composite
+def without_copies(draw: st.DrawFn, cases: st.SearchStrategy[T]) -> T:
+    """Generate each case from scratch. Unlike `independent`, this rejects no case and keeps the warm-up.
+
+    Once a filter has discarded a value, hypothesis avoids cases that start with the same choices. After a
+    nonce, those are only the near-copies of this case.
+    """
+    draw(_NONCES)
+    draw(_EMPTY_DISCARD)
+    return draw(cases)
+
+
+@st.composite
+def independent(draw: st.DrawFn, cases: st.SearchStrategy[T], *, reject_repeats: bool = False) -> T:
     """Generate each case from scratch, and at full size from the start.
 
     Two habits of hypothesis pay off for cheap tests, but would waste most of the processes that we start:
@@ -81,13 +103,12 @@ def independent(
       so that each of them would be our simplest case. It stops doing so when a few of them are rejected.
 
     hypothesis can still copy a case by changing only the discarded value, which repeats the case. That is
-    frequent if cases consist of few values, and `reject_repeats` prevents it. `keep_warm_up` leaves the
-    second habit alone.
+    frequent if cases consist of few values, and `reject_repeats` prevents it.
 
     If a release of hypothesis has other habits, it only takes longer to find a bug.
     """
     # The health check times the first cases, and could fail if they had their full size.
-    skips_warm_up = not keep_warm_up and HealthCheck.too_slow in settings().suppress_health_check
+    skips_warm_up = HealthCheck.too_slow in settings().suppress_health_check
     nonces: list[bytes] = []
 
     def accept(nonce: bytes) -> bool:

@@ -17,7 +17,7 @@ from hypothesis import strategies as st
 from ..wire import SERVICES, Kind, Layout, ServiceMessages, message_id, service_messages
 from ..wire.header_names import PREFIX
 from ..wire.layout import REQUEST_HEADER
-from .combinators import independent
+from .combinators import without_copies
 from .conforming import ERROR_LAYOUTS, conforming_fields
 from .drawn_mutations import draw_mutation
 from .mutations import Lie, Site, mutation_sites
@@ -208,11 +208,19 @@ def frames_among(
     strategies = {}
     for service, layout in pairs:
         if conforming and is_built_in(service) and not is_registered(layout):
-            fields = conforming_fields(layout)
+            strategies[layout] = _conforming_frames(service.name, str(layout), conforming_fields(layout))
         else:
-            fields = fields_with(layout, {}, max_items)
-        strategies[layout] = as_frames(service, layout, fields)
+            strategies[layout] = as_frames(service, layout, fields_with(layout, {}, max_items))
     return one_layout(pairs).flatmap(lambda pair: strategies[pair[1]])
+
+
+@st.composite
+def _conforming_frames(
+    draw: st.DrawFn, service: str, message: str, fields: st.SearchStrategy[dict[str, Any]]
+) -> Frame:
+    # Avoid `map`, which many of the fields use. hypothesis takes nested maps for a recursive value, and
+    # copies the draws of the outer one into the inner one. That would leave most lists and strings empty.
+    return Frame(service, message, draw(fields))
 
 
 def one_layout(
@@ -261,9 +269,8 @@ def almost_valid(frame: st.SearchStrategy[Frame] | Services | None = None) -> st
     """
     if not isinstance(frame, st.SearchStrategy):
         frame = valid(services=frame)
-    # hypothesis's near-copies of an example almost always repeat its mutation. A test that assumes
-    # `Lie.FIELD` only passes the health check for filters thanks to the simple examples of the warm-up.
-    return independent(with_mutation(frame), reject_repeats=True, keep_warm_up=True)
+    # hypothesis's near-copies of an example almost always repeat its mutation.
+    return without_copies(with_mutation(frame))
 
 
 @st.composite
