@@ -19,6 +19,11 @@ SOURCES = [
     for path in (ROOT / "votequorum_ipc" / package).glob("*.py")
 ]
 
+NO_DEVICE = "No quorum device"
+FFSPLIT = "Two nodes with `ffsplit`"
+LMS = "A device with `lms`"
+TRACKED = "Tracked expected votes"
+
 
 def test_quoted_error_messages_exist_in_source():
     """On the page, "..." stands for a variable part of the message."""
@@ -29,13 +34,37 @@ def test_quoted_error_messages_exist_in_source():
     assert [fragment for fragment in fragments if fragment not in strings] == []
 
 
-@pytest.mark.parametrize(("wait_for_all", "commands"), [(0, slice(0, 2)), (1, slice(0, 2)), (0, slice(2, 3))])
-def test_rescue_restores_quorum(start_daemon: StartDaemon, wait_for_all: int, commands: slice) -> None:
-    nodes = (Node(1), Node(2, "127.0.0.2"))
-    daemon = start_daemon(Config(nodes=nodes, device=Device(), quorum={"wait_for_all": wait_for_all}))
+def rescue_commands(heading: str) -> list[tuple[str, str]]:
+    """Return the arguments and the output of each console example under a heading."""
+    _, _, rest = TEXT.partition(f"\n### {heading}\n")
+    section, _, _ = rest.partition("\n#")
+    commands = re.findall(r"^ *\$ votequorum-ipc (.*)\n *(.*\n)", section, re.MULTILINE)
+    assert commands, f"no commands under {heading!r}"
+    return commands
+
+
+@pytest.mark.parametrize(
+    ("headings", "node_count", "device", "quorum"),
+    [
+        pytest.param([NO_DEVICE], 3, None, {}, id="no_device"),
+        pytest.param([FFSPLIT], 2, Device(), {}, id="ffsplit"),
+        pytest.param([FFSPLIT], 2, Device(), {"wait_for_all": 1}, id="ffsplit_wait_for_all"),
+        pytest.param([LMS], 3, Device(votes=2), {}, id="lms"),
+        pytest.param([FFSPLIT, LMS], 3, Device(votes=2), {"wait_for_all": 1}, id="lms_wait_for_all"),
+        pytest.param([TRACKED], 3, None, {"expected_votes_tracking": 1}, id="tracked"),
+    ],
+)
+def test_rescue_restores_quorum(
+    start_daemon: StartDaemon,
+    headings: list[str],
+    node_count: int,
+    device: Device | None,
+    quorum: dict[str, int],
+) -> None:
+    nodes = tuple(Node(nodeid, f"127.0.0.{nodeid}") for nodeid in range(1, node_count + 1))
+    daemon = start_daemon(Config(nodes=nodes, device=device, quorum=quorum))
     assert votequorum_ipc(daemon, "status").returncode == 2
-    _, _, section = TEXT.partition("## Restoring quorum during an outage")
-    shown = re.findall(r"^\$ votequorum-ipc (.*)\n(.*\n)", section, re.MULTILINE)
-    for command, output in shown[commands]:
-        assert votequorum_ipc(daemon, *command.split()).stdout == output
+    for heading in headings:
+        for command, output in rescue_commands(heading):
+            assert votequorum_ipc(daemon, *command.split()).stdout == output
     eventually(lambda: votequorum_ipc(daemon, "status").returncode == 0, otherwise="the node is quorate")
