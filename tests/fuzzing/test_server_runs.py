@@ -421,6 +421,18 @@ def test_correct_worker_passes_grace_period(server, worker, grace):
     assert check.run(HOSTILE, runs.Run(DEADLINE, is_reported=False, grace=grace)) is None
 
 
+def test_report_of_busy_server_is_complete(server, monkeypatch):
+    """An earlier case has given up waiting for the server to become idle."""
+    monkeypatch.delenv("ASAN_OPTIONS")
+    monkeypatch.setattr(server_runs, "REPORT_TIMEOUT", DEADLINE)
+    memory = {("never idle", server_runs.Stage.SERVING): True}
+    check = server_runs.ServerCheck(
+        server("overflow", worker="prefork"), ADDRESS, None, DEADLINE, False, True
+    )
+    failure = check.run(HOSTILE, runs.Run(DEADLINE, is_reported=True, memory=memory, grace=DEADLINE))
+    assert "SUMMARY" in failure.output
+
+
 def test_next_case_waits_for_blocked_child(server, monkeypatch):
     """The child has inherited the listening socket."""
     monkeypatch.setattr("votequorum_ipc.fuzzing.command.STOP_TIMEOUT", DEADLINE)

@@ -20,6 +20,7 @@ from .pauses import Patience, patience_for, remember_pause
 from .processes import describe_exit, died_of_exception, output_excerpt, output_text, wait_for_exit
 from .sanitizers import (
     LEAK_SANITIZER,
+    REPORT_TIMEOUT,
     Report,
     sanitizer_environment,
     sanitizer_report,
@@ -326,6 +327,8 @@ def _wait_for_children(command: Command, outputs: list[IO[bytes]], run: Run) -> 
     key = "children never idle"
     if key not in run.memory and not wait_until_idle(orphans, _CHILDREN_TIMEOUT):
         run.memory[key] = True
+    if key in run.memory and run.is_reported and _find_report(command, None, outputs):
+        wait_until_idle(orphans, REPORT_TIMEOUT)
 
 
 def _exit_problem(

@@ -21,6 +21,9 @@ THREAD_SANITIZER: Final = "ThreadSanitizer"
 THREAD_SANITIZER_STATUS: Final = 66
 """The exit status of a program that has continued after a report of ThreadSanitizer."""
 
+REPORT_TIMEOUT: Final = 5.0
+"""Seconds to wait for the rest of a report that has begun. Symbolizing is slow on a busy machine."""
+
 _ADDRESS_SANITIZER: Final = "AddressSanitizer"
 
 _UBSAN_SUPPRESSIONS: Final = Path(__file__).with_name("ubsan.supp")

@@ -33,6 +33,7 @@ from .processes import (
 from .runs import Run
 from .sanitizers import (
     LEAK_SANITIZER,
+    REPORT_TIMEOUT,
     THREAD_SANITIZER,
     THREAD_SANITIZER_STATUS,
     Report,
@@ -269,6 +270,8 @@ class _Server:
         key = ("never idle", stage)
         if key not in self._run.memory and not wait_until_idle(pids, _IDLE_TIMEOUT):
             self._run.memory[key] = True
+        if key in self._run.memory and self._run.is_reported and self._report():
+            wait_until_idle(pids, REPORT_TIMEOUT)
 
 
 def _reported(report: Report) -> Failure:
