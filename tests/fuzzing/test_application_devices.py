@@ -172,7 +172,8 @@ def test_has_quorum_with_isolated_node(schedule):
 @pytest.mark.parametrize("device", ["low-level", "lease"])
 @pytest.mark.parametrize("nodes", [2, 3, 4, 5])
 def test_has_quorum_on_generated_schedules(device, nodes):
-    config = configuration(nodes, {"device": DeviceConfig(votes=1)})
+    # Without `expected_votes`, the quorum would depend on which nodes have met since they started.
+    config = configuration(nodes, {"device": DeviceConfig(votes=1), "expected_votes": nodes + 1})
 
     @settings(fuzz_settings, max_examples=20)
     @given(happenings(config, daemon_faults=True))
