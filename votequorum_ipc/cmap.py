@@ -195,12 +195,8 @@ class Cmap(Handle[KeyChange]):
         """
         prefix = _key_name(prefix, 0)
         begin = Call(wire.ITER_INIT, wire.ITER_INIT_RESPONSE, prefix=prefix)
-        self._iterations += 1
-        try:
-            async with self._iteration_lock:
-                items = await self._iteration(begin, _iter_next, _iter_finalize, limit=MAX_LISTED_KEYS)
-        finally:
-            self._iterations -= 1
+        # Ctrl-C at the end of an `async with` could leave the lock held.
+        items = await self._connection._backend.await_protected(self._iterate, begin)
         if len(items) > MAX_LISTED_KEYS:
             text = f"more than {MAX_LISTED_KEYS} keys start with {prefix!r}"
             raise MessageError(text, field="iter_next response")
@@ -208,6 +204,14 @@ class Cmap(Handle[KeyChange]):
         # start with the prefix.
         names = [item.key_name for item in items if item.key_name.startswith(prefix)]
         return list(dict.fromkeys(names))
+
+    async def _iterate(self, begin: Call[wire.IterInitResponse]) -> list[wire.IterNextResponse]:
+        self._iterations += 1
+        try:
+            async with self._iteration_lock:
+                return await self._iteration(begin, _iter_next, _iter_finalize, limit=MAX_LISTED_KEYS)
+        finally:
+            self._iterations -= 1
 
     async def items(self, prefix: str = "") -> dict[str, Value]:
         """Return all keys that start with `prefix`, with their values.
@@ -289,9 +293,12 @@ class Cmap(Handle[KeyChange]):
         # corosync's iterator holds a reference to its current key. If we deleted that key, the deletion would
         # be delayed until the iterator advanced. Any value that was set in the meantime would then be lost.
         if self._iterations:
-            async with self._iteration_lock:
-                pass
+            await self._connection._backend.await_protected(self._wait_for_iterations)
         await self._call(call)
+
+    async def _wait_for_iterations(self) -> None:
+        async with self._iteration_lock:
+            pass
 
     async def adjust_int(self, key: str, step: int) -> None:
         """Add `step` to an integer value, wrapping around on overflow. This generalizes cmap_inc(3).

@@ -107,6 +107,29 @@ def test_ctrl_c_in_dependent_requests(shm_daemon):
     interrupt_everywhere(Cmap, list_keys, list_keys)
 
 
+def test_ctrl_c_releases_iteration_lock(any_shm_daemon, monkeypatch):
+    """A signal handler can run between calling `__aexit__` and awaiting it, which a profiler doesn't see."""
+    release = trio.Lock.__aexit__
+
+    def interrupt_and_release(*args):
+        monkeypatch.undo()
+        signal.raise_signal(signal.SIGINT)
+        return release(*args)
+
+    async def list_keys(cmap):
+        assert await cmap.keys("totem.version") == ["totem.version"]
+        await trio.lowlevel.checkpoint()
+
+    async def main():
+        async with Cmap.initialize() as cmap:
+            monkeypatch.setattr(trio.Lock, "__aexit__", interrupt_and_release)
+            with pytest.raises(KeyboardInterrupt):
+                await list_keys(cmap)
+            await list_keys(cmap)
+
+    trio.run(main)
+
+
 @pytest.mark.slow
 def test_ctrl_c_in_optional_request(shm_daemon):
     async def calls(cfg):

@@ -20,7 +20,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Generator, Hashable,
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from .asyncio_isolation import call_isolated
-from .backend_protocol import INFINITY, Args, Event, TaskGroup
+from .backend_protocol import INFINITY, Args, Event, Result, TaskGroup
 from .borrowed import BorrowedModule
 from .polling import TemporaryEpoll
 
@@ -354,8 +354,8 @@ class AsyncioBackend:
         function(*args)
 
     def await_protected(
-        self, function: Callable[[*Args], Awaitable[None]], /, *args: *Args
-    ) -> Awaitable[None]:
+        self, function: Callable[[*Args], Awaitable[Result]], /, *args: *Args
+    ) -> Awaitable[Result]:
         return function(*args)
 
     def is_error_in_flight(self) -> bool:

@@ -8,12 +8,13 @@ from __future__ import annotations
 import select
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
-from typing import TYPE_CHECKING, Any, Final, Protocol, Self, TypeVarTuple
+from typing import TYPE_CHECKING, Any, Final, Protocol, Self, TypeVar, TypeVarTuple
 
 if TYPE_CHECKING:
     from _typeshed import HasFileno
 
 Args = TypeVarTuple("Args")
+Result = TypeVar("Result")
 
 INFINITY: Final = float("inf")
 
@@ -122,8 +123,8 @@ class Backend(Protocol):
         """
 
     def await_protected(
-        self, function: Callable[[*Args], Awaitable[None]], /, *args: *Args
-    ) -> Awaitable[None]:
+        self, function: Callable[[*Args], Awaitable[Result]], /, *args: *Args
+    ) -> Awaitable[Result]:
         """Like `call_protected`, for an async function. Ctrl-C still ends its waits."""
 
     def is_error_in_flight(self) -> bool:

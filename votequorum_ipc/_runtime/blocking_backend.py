@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
 from ..errors import BadHandle, Busy, Timeout, is_system_error
 from .backend import BLOCKING_RUNS, NO_LOOP, BlockingRun
-from .backend_protocol import INFINITY, Args, Edges, Event, TaskGroup
+from .backend_protocol import INFINITY, Args, Edges, Event, Result, TaskGroup
 from .forking import notice_fork
 from .polling import OneShotFlag, PollableFlag, new_poller
 from .run_lock import RunLock
@@ -512,8 +512,8 @@ class BlockingBackend:
         function(*args)
 
     def await_protected(
-        self, function: Callable[[*Args], Awaitable[None]], /, *args: *Args
-    ) -> Awaitable[None]:
+        self, function: Callable[[*Args], Awaitable[Result]], /, *args: *Args
+    ) -> Awaitable[Result]:
         return function(*args)
 
     def is_error_in_flight(self) -> bool:

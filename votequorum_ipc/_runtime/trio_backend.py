@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Seque
 from typing import TYPE_CHECKING, Any, Final
 
 from .._util.exception_groups import collapse_exception_group
-from .backend_protocol import Args, Event, TaskGroup
+from .backend_protocol import Args, Event, Result, TaskGroup
 from .borrowed import BorrowedModule
 
 if TYPE_CHECKING:
@@ -48,8 +48,8 @@ def _call(function: Callable[[*Args], None], /, *args: *Args) -> None:
     function(*args)
 
 
-async def _await(function: Callable[[*Args], Awaitable[None]], /, *args: *Args) -> None:
-    await function(*args)
+async def _await(function: Callable[[*Args], Awaitable[Result]], /, *args: *Args) -> Result:
+    return await function(*args)
 
 
 class _Edges:
