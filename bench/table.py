@@ -110,7 +110,7 @@ def _format_ratio(value: float) -> str:
 
 
 def _format_number(value: float) -> str:
-    return f"{value:,.0f}" if value >= 100 else f"{value:.2g}"
+    return f"{value:,.0f}" if value >= 10 else f"{value:.2g}"
 
 
 def update_page(text: str, page: Path = PAGE, *, marker: str = "bench") -> None:

@@ -22,6 +22,10 @@ def test_benchmark_table_shows_median_time_ratio() -> None:
     assert line == "| `getinfo`, blocking | 30 µs |  | 30 µs (1.00x) | 20 ms (667x) |"
 
 
+def test_time_rounds_up_to_100() -> None:
+    assert "| 100 µs |" in table([(ROWS[0], {"ours": [99.7]})], "machine")
+
+
 def test_benchmarks_run_in_alternating_order() -> None:
     """The first round is a warm-up, and its results are discarded."""
     log: list[str] = []
