@@ -177,6 +177,7 @@ class Attacker:
     def _disconnect(self, number: int) -> None:
         if connection := self._connections.pop(number, None):
             self._check_first_response(connection)
+            self._unanswered.discard(connection)
             connection.close()
             self.synchronize(connection.service)
 
