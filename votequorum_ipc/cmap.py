@@ -196,7 +196,7 @@ class Cmap(Handle[KeyChange]):
         prefix = _key_name(prefix, 0)
         begin = Call(wire.ITER_INIT, wire.ITER_INIT_RESPONSE, prefix=prefix)
         # Ctrl-C at the end of an `async with` could leave the lock held.
-        items = await self._connection._backend.await_protected(self._iterate, begin)
+        items = await current().await_protected(self._iterate, begin)
         if len(items) > MAX_LISTED_KEYS:
             text = f"more than {MAX_LISTED_KEYS} keys start with {prefix!r}"
             raise MessageError(text, field="iter_next response")
@@ -293,7 +293,7 @@ class Cmap(Handle[KeyChange]):
         # corosync's iterator holds a reference to its current key. If we deleted that key, the deletion would
         # be delayed until the iterator advanced. Any value that was set in the meantime would then be lost.
         if self._iterations:
-            await self._connection._backend.await_protected(self._wait_for_iterations)
+            await current().await_protected(self._wait_for_iterations)
         await self._call(call)
 
     async def _wait_for_iterations(self) -> None:

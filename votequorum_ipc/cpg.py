@@ -150,7 +150,7 @@ class Cpg(Handle[CpgEvent]):
         self._unchecked_bytes = 0
         self._has_found_space = False
         self._partial_messages: dict[CpgAddress, bytearray] = {}
-        connection._on_raw_event = self._observe
+        connection._observe_events(self._observe)
 
     @classmethod
     @connecting
@@ -476,7 +476,7 @@ class Cpg(Handle[CpgEvent]):
 
     def _max_unchecked_bytes(self) -> int:
         # If `net.core.wmem_max` is too low for the check, it fails even if the queue is empty.
-        can_check = self._connection._transport.max_request_size >= wire.MAX_MSG_SIZE
+        can_check = self._connection._max_request_size >= wire.MAX_MSG_SIZE
         if can_check and not self._has_found_space:
             return _BYTES_BEFORE_CHECK
         return _BYTES_BETWEEN_CHECKS

@@ -148,9 +148,9 @@ class Handle(Generic[EventT]):
             self._finalized_by = threading.get_ident()
             if can_wait():
                 await self._flush()
-            await self._connection._lifetime.aclose()
+            await self._connection._close()
         except BaseException:
-            await self._connection._lifetime.aclose()
+            await self._connection._close()
             raise
 
     async def _flush(self) -> None:
@@ -238,14 +238,13 @@ class Handle(Generic[EventT]):
         """
         if self._finalized_by is not None:
             raise BadHandle("this handle was finalized")  # even if `_flush` is still running
-        queue = self._connection._events
         while (message := self._connection.peek_event()) is not None:
             try:
                 event = self._decode_event(message)
             except (MessageError, Interrupt):
-                queue.remove_oldest()
+                self._connection._remove_event()
                 raise
-            queue.remove_oldest()
+            self._connection._remove_event()
             self._decoding = None
             if event is not None:
                 return event
@@ -274,7 +273,7 @@ class Handle(Generic[EventT]):
         """Return an event to the queue, because a signal handler kept it from reaching the program."""
         message = _PutBack()
         message.event = event
-        self._connection._events.put_back(message)
+        self._connection._put_back_event(message)
 
     async def dispatch(self, flags: DispatchFlags = DispatchFlags.BLOCKING) -> None:
         """Pass incoming events to their callbacks, like `votequorum_dispatch` and `quorum_dispatch`.
@@ -291,11 +290,10 @@ class Handle(Generic[EventT]):
             InvalidParam: `flags` is not a `DispatchFlags` value.
             Library: The connection to the daemon was lost.
         """
-        lifetime = self._connection._lifetime
-        was_accessible = lifetime.is_accessible()
+        was_accessible = self._connection._is_accessible()
         await checkpoint()  # even if we fail, so that a loop that retries the call can be cancelled
         if not was_accessible:
-            lifetime.check_open()
+            self._connection._check_open()
         await self._dispatch(flags, inspect.isawaitable)
 
     async def _dispatch(self, flags: DispatchFlags, is_awaited: Callable[[Any], bool]) -> None:
@@ -308,7 +306,7 @@ class Handle(Generic[EventT]):
             is_delivered = False
             try:
                 callback = self._callbacks.get(type(event))
-                with self._connection._backend.unlocked():
+                with self._connection._unlocked():
                     is_delivered = True
                     if self._finalized_by is not None:
                         return  # by a signal handler or another thread, since we took the event

@@ -50,7 +50,7 @@ class Handle(Generic[EventT]):
         self.context: Any = None
         """Arbitrary data for the application. The library does not use it."""
         self._handle = handle
-        self._lock = handle.connection._lifetime.run_lock
+        self._lock = handle.connection._run_lock
 
     def finalize(self, *, timeout: float | None = None) -> None:
         """Close the connection and release all resources, even if the timeout expires.
@@ -182,7 +182,7 @@ class Handle(Generic[EventT]):
             InvalidParam: `flags` is not a `DispatchFlags` value.
             Library: The connection to the daemon was lost.
         """
-        self._handle.connection._lifetime.check_open()
+        self._handle.connection._check_open()
         try:
             coroutine = self._handle._dispatch(flags, _is_coroutine)
             run_blocking(coroutine, timeout, self._lock, self._dispatch_timeout)

@@ -4,7 +4,8 @@ Any number of tasks can share a connection. The connection itself doesn't start 
 
 `Connection` provides the public API, and delegates to three objects. `Exchange` tracks requests, responses
 and events. `Waiting` schedules the tasks that are waiting on the connection. `Lifetime` owns the state (open,
-closing, closed or forked) and the resources.
+closing, closed or forked) and the resources. Modules outside `ipc` must not use these objects. What they need
+beyond the public API is declared in the last section of the class.
 
 trio can raise `KeyboardInterrupt` anywhere in a task, which could leave a message half sent, or wake a task
 twice. Everything that uses `Waiting` therefore runs through `Backend.call_protected` or `await_protected`.
@@ -16,10 +17,12 @@ import contextlib
 import select
 import sys
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager
 from functools import partial
 
 from .._runtime.backend import checkpoint_after_close
 from .._runtime.backend_protocol import Backend, Edges
+from .._runtime.run_lock import RunLock
 from .._runtime.silence import is_silence_limited, wait_for_daemon
 from ..errors import BadHandle, CsError, TooBig
 from ..types import TransportName
@@ -60,8 +63,7 @@ class Connection:
         self._exchange = self._waiting.exchange
         self._events = self._exchange.events
         self._lifetime = Lifetime(resources, self._waiting, backend)
-        self._on_raw_event: Callable[[bytes], None] | None = None
-        """Lets a handle see the events that its program takes from the connection instead."""
+        self._event_observer: Callable[[bytes], None] | None = None
         self._lifetime.register()
 
     @property
@@ -73,10 +75,6 @@ class Connection:
     def has_failed(self) -> bool:
         """Whether an earlier operation found the connection broken or closed. Does no I/O."""
         return self._exchange.error is not None
-
-    def _is_known_unusable(self) -> bool:
-        """Return whether the connection is closed or forked, or a call has reported that it is broken."""
-        return self._exchange.error_is_reported or not self._lifetime.is_accessible()
 
     # --- requests ---
 
@@ -209,24 +207,6 @@ class Connection:
             self._abandon(calls)
             raise
 
-    async def _request_optional(
-        self, message: bytes, probe: bytes, is_probe_response: Callable[[bytes], bool], *, response_size: int
-    ) -> bytes | None:
-        """Send a request to which the daemon may not respond, and return its response or None.
-
-        We also send `probe`, to which the daemon always responds. If that response arrives first, the daemon
-        has skipped the other one.
-        """
-        await self._check_connected()
-        call = self._new_call(message, response_size)
-        call.is_skipped_by = is_probe_response
-        probe_call = self._new_call(probe, response_size)
-        probe_call.wanted = False
-        await self._backend.await_protected(self._run_with_probe, call, probe_call)
-        if call.error is not None:
-            raise call.error
-        return call.response or None
-
     async def _run_with_probe(self, call: PendingCall, probe_call: PendingCall) -> None:
         try:
             self._waiting.send([call, probe_call])
@@ -336,8 +316,8 @@ class Connection:
         event = self.peek_event()
         if event is not None:
             self._events.remove_oldest()
-            if self._on_raw_event is not None:
-                self._on_raw_event(event)
+            if self._event_observer is not None:
+                self._event_observer(event)
         return event
 
     def peek_event(self) -> bytes | None:
@@ -368,11 +348,6 @@ class Connection:
         """
         self._exchange.pause_when_full()
 
-    def _is_paused(self) -> bool:
-        """Return whether the server has temporarily stopped reading requests."""
-        self._lifetime.check_open()
-        return self._transport.flow_control() == FLOW_CONTROL_PAUSED
-
     def has_news(self) -> bool:
         """Return True if an event is pending or the connection is unusable. Doesn't consume the event."""
         if self._events.size or not self._lifetime.is_accessible():
@@ -399,19 +374,6 @@ class Connection:
         finally:
             self._exchange.remove_event_waiter(waiter)
 
-    @contextlib.contextmanager
-    def _notify_on_activity(self, callback: Callable[[], None]) -> Iterator[None]:
-        """Call `callback` if another thread receives an event or closes the connection.
-
-        The callback is only registered for the duration of the `with` block.
-        """
-        waiter = CallbackWaiter(callback)
-        try:
-            self._exchange.add_event_waiter(waiter)
-            yield
-        finally:
-            self._exchange.remove_event_waiter(waiter)
-
     def fileno(self) -> int:
         """Return a file descriptor that is readable when an event is pending or the daemon has disconnected.
 
@@ -435,17 +397,6 @@ class Connection:
             await self._backend.checkpoint_if_cancelled()
         except RuntimeError as error:
             raise self._wrong_backend() from error
-
-    async def _check_connected(self) -> None:
-        """Check for cancellation, and raise an error if the connection is unusable."""
-        try:
-            await self._backend.checkpoint_if_cancelled()
-        except RuntimeError as error:
-            raise self._wrong_backend() from error
-        if self._exchange.error is not None or not self._lifetime.is_accessible():
-            # A loop that retries the call must not starve the other tasks.
-            await self._backend.let_others_run()
-            self._lifetime.check_connected()
 
     def _wrong_backend(self) -> BadHandle:
         return BadHandle(
@@ -483,3 +434,101 @@ class Connection:
 
     def __repr__(self) -> str:
         return repr(self._lifetime)
+
+    # --- for the rest of the package ---
+
+    @property
+    def _run_lock(self) -> RunLock | None:
+        """The lock that threads must hold to share the connection, or None if they can't share it."""
+        return self._lifetime.run_lock
+
+    @property
+    def _max_request_size(self) -> int:
+        """The size of the largest request that the transport can carry. It may be below `max_msg_size`."""
+        return self._transport.max_request_size
+
+    def _is_accessible(self) -> bool:
+        """Return whether the connection is open, and the calling thread may use it."""
+        return self._lifetime.is_accessible()
+
+    def _is_known_unusable(self) -> bool:
+        """Return whether the connection is closed or forked, or a call has reported that it is broken."""
+        return self._exchange.error_is_reported or not self._lifetime.is_accessible()
+
+    def _is_paused(self) -> bool:
+        """Return whether the server has temporarily stopped reading requests."""
+        self._lifetime.check_open()
+        return self._transport.flow_control() == FLOW_CONTROL_PAUSED
+
+    def _expects_response(self) -> bool:
+        """Return whether the daemon owes us a response, even to a cancelled call. Does no I/O."""
+        return self._exchange.expects_response()
+
+    def _check_open(self) -> None:
+        """Raise `BadHandle` if the connection is closed or belongs to another thread or process."""
+        self._lifetime.check_open()
+
+    async def _check_connected(self) -> None:
+        """Check for cancellation, and raise an error if the connection is unusable."""
+        try:
+            await self._backend.checkpoint_if_cancelled()
+        except RuntimeError as error:
+            raise self._wrong_backend() from error
+        if self._exchange.error is not None or not self._lifetime.is_accessible():
+            # A loop that retries the call must not starve the other tasks.
+            await self._backend.let_others_run()
+            self._lifetime.check_connected()
+
+    async def _request_optional(
+        self, message: bytes, probe: bytes, is_probe_response: Callable[[bytes], bool], *, response_size: int
+    ) -> bytes | None:
+        """Send a request to which the daemon may not respond, and return its response or None.
+
+        We also send `probe`, to which the daemon always responds. If that response arrives first, the daemon
+        has skipped the other one.
+        """
+        await self._check_connected()
+        call = self._new_call(message, response_size)
+        call.is_skipped_by = is_probe_response
+        probe_call = self._new_call(probe, response_size)
+        probe_call.wanted = False
+        await self._backend.await_protected(self._run_with_probe, call, probe_call)
+        if call.error is not None:
+            raise call.error
+        return call.response or None
+
+    def _remove_event(self) -> None:
+        """Remove the event that `peek_event` has returned. If a signal handler raises, the event stays."""
+        self._events.remove_oldest()
+
+    def _put_back_event(self, event: bytes) -> None:
+        """Make `event` the oldest unread event."""
+        self._events.put_back(event)
+
+    def _observe_events(self, observer: Callable[[bytes], None]) -> None:
+        """Pass each event that `next_event` or `next_event_nowait` returns to `observer` first.
+
+        This lets a handle see the events that its program takes directly from the connection.
+        """
+        self._event_observer = observer
+
+    @contextlib.contextmanager
+    def _notify_on_activity(self, callback: Callable[[], None]) -> Iterator[None]:
+        """Call `callback` if another thread receives an event or closes the connection.
+
+        The callback is only registered for the duration of the `with` block.
+        """
+        waiter = CallbackWaiter(callback)
+        try:
+            self._exchange.add_event_waiter(waiter)
+            yield
+        finally:
+            self._exchange.remove_event_waiter(waiter)
+
+    def _unlocked(self) -> AbstractContextManager[object]:
+        """Return a context manager for running the program's own code; see `Backend.unlocked`."""
+        return self._backend.unlocked()
+
+    async def _close(self) -> None:
+        """Like `aclose`, but not a checkpoint."""
+        await self._lifetime.aclose()

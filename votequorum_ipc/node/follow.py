@@ -298,7 +298,7 @@ class Follower:
         for handle in self._handles():
             with contextlib.suppress(Library):
                 handle.connection.queued_events()
-        return any(handle.connection._exchange.error is not None for handle in self._handles())
+        return any(handle.connection.has_failed for handle in self._handles())
 
     def is_silent(self) -> bool:
         """Return whether the daemon has sent nothing, although it owes a response to a cancelled query."""
@@ -307,7 +307,7 @@ class Follower:
         handles = self._handles()
         if self._votequorum is not None and (self._announced.undecided or self._is_deferring):
             handles = [self._votequorum]  # The other services defer their responses.
-        return any(handle.connection._exchange.expects_response() for handle in handles)
+        return any(handle.connection._expects_response() for handle in handles)
 
     def drain(self) -> bool:
         """Process all queued notifications. Return whether any came from the votequorum or quorum service.
