@@ -14,12 +14,12 @@ import itertools
 import numbers
 from collections import UserString
 from collections.abc import Callable, Collection, Sequence
-from typing import Any, Final, cast
+from typing import Any, Final, TypeVar, cast
 
-from ._runtime.backend import current
 from .errors import CsError, InvalidParam, MessageError, NotExist, NotSupported, TryAgain
 from .handle import Handle, event_decoder
 from .ipc import Address, Connection, connect
+from .ipc.call_order import CallOrder, Turn
 from .ipc.connecting import connecting
 from .types import ALL_TRACK_TYPES, KeyChange, MapName, TrackType, TypedValue, Value, ValueType
 from .types.buffers import Buffer
@@ -42,6 +42,8 @@ __all__ = [
     "decode_value",
     "encode_value",
 ]
+
+ResponseT = TypeVar("ResponseT")
 
 SERVICE: Final = "cmap"
 
@@ -94,7 +96,9 @@ class Cmap(Handle[KeyChange]):
     """A connection to the local daemon's cmap service.
 
     Concurrency, cancellation and the common errors are the same as for `Votequorum`. Calls block while the
-    cluster is synchronizing.
+    cluster is synchronizing. Calls that change a key or a tracker take effect in the order in which they
+    began, and wait for earlier calls of `keys` and `items` to list the keys. A read doesn't wait, so it can
+    overtake such a call.
     """
 
     STARTS_EVENTS = "track_add"
@@ -111,9 +115,7 @@ class Cmap(Handle[KeyChange]):
         self._map = map
         self._track_numbers = itertools.count(1)
         self._track_handles: dict[int, int] = {}
-        self._iteration_lock = current().lock()
-        self._iterations = 0
-        """The number of `keys` calls that hold or are waiting for the lock."""
+        self._order = CallOrder(connection)
 
     @classmethod
     @connecting
@@ -195,8 +197,7 @@ class Cmap(Handle[KeyChange]):
         """
         prefix = _key_name(prefix, 0)
         begin = Call(wire.ITER_INIT, wire.ITER_INIT_RESPONSE, prefix=prefix)
-        # Ctrl-C at the end of an `async with` could leave the lock held.
-        items = await current().await_protected(self._iterate, begin)
+        items = await self._order.run(self._iterate, begin)
         if len(items) > MAX_LISTED_KEYS:
             text = f"more than {MAX_LISTED_KEYS} keys start with {prefix!r}"
             raise MessageError(text, field="iter_next response")
@@ -205,13 +206,11 @@ class Cmap(Handle[KeyChange]):
         names = [item.key_name for item in items if item.key_name.startswith(prefix)]
         return list(dict.fromkeys(names))
 
-    async def _iterate(self, begin: Call[wire.IterInitResponse]) -> list[wire.IterNextResponse]:
-        self._iterations += 1
-        try:
-            async with self._iteration_lock:
-                return await self._iteration(begin, _iter_next, _iter_finalize, limit=MAX_LISTED_KEYS)
-        finally:
-            self._iterations -= 1
+    async def _iterate(self, turn: Turn, begin: Call[wire.IterInitResponse]) -> list[wire.IterNextResponse]:
+        # corosync's iterator holds a reference to its current key. If we deleted that key, the deletion would
+        # be delayed until the iterator advanced. Any value that was set in the meantime would then be lost.
+        await self._order.hold(turn)
+        return await self._iteration(begin, _iter_next, _iter_finalize, limit=MAX_LISTED_KEYS)
 
     async def items(self, prefix: str = "") -> dict[str, Value]:
         """Return all keys that start with `prefix`, with their values.
@@ -275,7 +274,7 @@ class Cmap(Handle[KeyChange]):
         raw = encode_value(kind, cast(Value, value))
         if len(raw) > VALUE_MAXLEN:
             raise InvalidParam(f"value must be at most {VALUE_MAXLEN} bytes, got {len(raw)}")
-        await self._write(
+        await self._change(
             Call(wire.SET, wire.SET_RESPONSE, key_name=_key_name(key), type=int(kind), value=raw)
         )
 
@@ -286,19 +285,18 @@ class Cmap(Handle[KeyChange]):
             NotExist: The key does not exist.
             Access: The key is read-only.
         """
-        await self._write(Call(wire.DELETE, wire.DELETE_RESPONSE, key_name=_key_name(key)))
+        await self._change(Call(wire.DELETE, wire.DELETE_RESPONSE, key_name=_key_name(key)))
 
-    async def _write(self, call: Call[Any]) -> None:
-        """Wait for any iterations to finish, then make a call that may add or remove a key."""
-        # corosync's iterator holds a reference to its current key. If we deleted that key, the deletion would
-        # be delayed until the iterator advanced. Any value that was set in the meantime would then be lost.
-        if self._iterations:
-            await current().await_protected(self._wait_for_iterations)
-        await self._call(call)
+    async def _change(
+        self, call: Call[ResponseT], undo: Callable[[ResponseT], Call[Any]] | None = None
+    ) -> ResponseT:
+        """Like `_call`, but wait for earlier iterations and changes."""
 
-    async def _wait_for_iterations(self) -> None:
-        async with self._iteration_lock:
-            pass
+        async def call_in_turn(turn: Turn) -> ResponseT:
+            await self._order.wait(turn)
+            return await self._call(call, undo=undo)
+
+        return await self._order.run(call_in_turn)
 
     async def adjust_int(self, key: str, step: int) -> None:
         """Add `step` to an integer value, wrapping around on overflow. This generalizes cmap_inc(3).
@@ -310,7 +308,9 @@ class Cmap(Handle[KeyChange]):
         """
         if not -(1 << 31) <= step < 1 << 31:
             raise InvalidParam(f"step must be an int32, got {step}")
-        await self._call(Call(wire.ADJUST_INT, wire.ADJUST_INT_RESPONSE, key_name=_key_name(key), step=step))
+        await self._change(
+            Call(wire.ADJUST_INT, wire.ADJUST_INT_RESPONSE, key_name=_key_name(key), step=step)
+        )
 
     async def inc(self, key: str) -> None:
         """Increment an integer value (cmap_inc(3)). Raises the same errors as `adjust_int`."""
@@ -350,7 +350,7 @@ class Cmap(Handle[KeyChange]):
             )
         self._events_started = True
         number = next(self._track_numbers)
-        response = await self._call(
+        response = await self._change(
             Call(
                 wire.TRACK_ADD,
                 wire.TRACK_ADD_RESPONSE,
@@ -374,7 +374,7 @@ class Cmap(Handle[KeyChange]):
         if handle is None:
             raise InvalidParam(f"unknown tracker {number}; it was never added or has already been deleted")
         try:
-            await self._call(_track_delete(handle))
+            await self._change(_track_delete(handle))
         except BaseException:
             self._track_handles[number] = handle
             raise

@@ -46,6 +46,7 @@ from .errors import (
 )
 from .handle import Handle, event_decoder
 from .ipc import Address, Connection, connect
+from .ipc.call_order import CallOrder, Turn
 from .ipc.connecting import connecting
 from .retry import Backoff
 from .types import CpgAddress, CpgConfchg, CpgEvent, CpgMessage, CpgReason, CpgTotemConfchg
@@ -150,7 +151,9 @@ class Cpg(Handle[CpgEvent]):
         self._unchecked_bytes = 0
         self._has_found_space = False
         self._partial_messages: dict[CpgAddress, bytearray] = {}
+        self._order = CallOrder(connection)
         connection._observe_events(self._observe)
+        connection._observe_refusals(self._order.delay_sending_calls)
 
     @classmethod
     @connecting
@@ -359,16 +362,17 @@ class Cpg(Handle[CpgEvent]):
     async def leave(self) -> None:
         """Leave the group (cpg_leave(3)). The next `CpgConfchg` lists this process in `left`.
 
-        Once you have called `leave`, `mcast` raises `NotExist`. If this call is cancelled, call `leave` again
-        to finish leaving. To rejoin, initialize a new handle.
+        Pending `mcast` calls send their messages first, and later ones raise `NotExist`. If this call is
+        cancelled, call `leave` again to finish leaving. To rejoin, initialize a new handle.
 
         Raises:
             NotExist: This handle is not in a group.
         """
         if self._group is None or self._has_left:
             raise NotExist(_HINTS["leave NOT_EXIST"])
-        self._leave_requested = True
         call = Call(wire.LEAVE, wire.LEAVE_RESPONSE, group_name=self._group, pid=self._pid)
+        await self._order.wait_for_earlier_calls()
+        self._leave_requested = True
         try:
             await self._retry(self._call, call)
         except NotExist:
@@ -428,6 +432,9 @@ class Cpg(Handle[CpgEvent]):
         necessarily been delivered yet. You only know that it has been delivered once you receive it yourself
         as an event. If the call is cancelled, the message is either delivered in full or not at all.
 
+        Concurrent calls send their messages in the order in which the calls began, so a small message waits
+        for an earlier large one.
+
         Args:
             message: A bytes-like object, an object with a `__bytes__` method, or a sequence of ints.
 
@@ -447,14 +454,15 @@ class Cpg(Handle[CpgEvent]):
             raise TooBig(f"message must be at most {MAX_MESSAGE_SIZE} bytes, got {size}")
         if self._echoes.take_loss():
             raise FailedOperation(f"{_DROPPED}; this message was not sent")
-        data = bytes(buffer)
-        if size > _FRAGMENT_SIZE:
-            await self._retry(self._send_fragments, data)
-            return
-        request = wire.MCAST.encode(guarantee=wire.AGREED, message=data)
+        send = self._mcast_fragments if size > _FRAGMENT_SIZE else self._mcast_whole
+        await self._order.run(send, bytes(buffer))
+
+    async def _mcast_whole(self, turn: Turn, message: bytes) -> None:
+        request = wire.MCAST.encode(guarantee=wire.AGREED, message=message)
         if not self._has_flow_control:
+            await self._order.hold(turn)
             await self._avoid_overflow(len(request))
-        await self._retry(self._send_message, request, data)
+        await self._retry(self._send_message, turn, request, message)
 
     async def _avoid_overflow(self, size: int) -> None:
         """If corosync's send queue is nearly full, wait until flow control applies to this connection.
@@ -465,13 +473,14 @@ class Cpg(Handle[CpgEvent]):
         which updates the flow control of every connection.
         """
         self._unchecked_bytes += size
-        if self._unchecked_bytes <= self._max_unchecked_bytes():
+        if self._has_flow_control or self._unchecked_bytes <= self._max_unchecked_bytes():
             return
         if not self._connection.has_news() and await self._send_queue_has_space():
             self._has_found_space = True
             self._unchecked_bytes = size
             return
-        await self._connection.wait_for_news()
+        if not self._has_flow_control:  # Another task may have read the event during the check.
+            await self._connection.wait_for_news()
         self._has_flow_control = True
 
     def _max_unchecked_bytes(self) -> int:
@@ -504,7 +513,8 @@ class Cpg(Handle[CpgEvent]):
         if self._finalized:
             raise BadHandle("this handle has been finalized")
 
-    async def _send_message(self, request: bytes, message: bytes) -> None:
+    async def _send_message(self, turn: Turn, request: bytes, message: bytes) -> None:
+        await self._order.wait(turn)
         self._check_can_send()
         number = self._echoes.expect(message)
         try:
@@ -514,11 +524,10 @@ class Cpg(Handle[CpgEvent]):
             raise
         self._echoes.sent(number)
 
-    async def _send_fragments(self, message: bytes) -> None:
+    async def _mcast_fragments(self, turn: Turn, message: bytes) -> None:
+        # Receivers reassemble fragments per sender, so we must not interleave two messages.
+        await self._order.hold(turn)
         self._check_can_send()
-        if self._sending_fragments:
-            # Receivers reassemble fragments per sender, so we must not interleave two messages.
-            raise TryAgain("another task is sending a fragmented message")
         self._sending_fragments = True
         try:
             start = 0
@@ -532,7 +541,7 @@ class Cpg(Handle[CpgEvent]):
                     fragment_type = wire.PARTIAL_LAST
                 call = _fragment(fragment_type, message[start:end], message_size=len(message))
                 try:
-                    await self._retry(self._call, call)
+                    await self._retry(self._send_fragment, turn, call)
                     start = end
                 except Interrupt:
                     # The group changed, so we start over. A new first fragment makes the receivers discard
@@ -540,6 +549,10 @@ class Cpg(Handle[CpgEvent]):
                     start = 0
         finally:
             self._sending_fragments = False
+
+    async def _send_fragment(self, turn: Turn, call: Call[Any]) -> None:
+        await self._order.hold(turn)  # An earlier message may have been refused in the meantime.
+        await self._call(call)
 
     async def _retry(self, call: Callable[..., Awaitable[T]], *args: Any) -> T:
         """Make a call, retrying with backoff while the daemon is busy."""

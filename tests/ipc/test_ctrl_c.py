@@ -107,27 +107,16 @@ def test_ctrl_c_in_dependent_requests(shm_daemon):
     interrupt_everywhere(Cmap, list_keys, list_keys)
 
 
-def test_ctrl_c_releases_iteration_lock(any_shm_daemon, monkeypatch):
-    """A signal handler can run between calling `__aexit__` and awaiting it, which a profiler doesn't see."""
-    release = trio.Lock.__aexit__
+@pytest.mark.slow
+def test_ctrl_c_in_ordered_calls(shm_daemon):
+    """An interrupted call must not keep its turn, whether it is running or waiting."""
 
-    def interrupt_and_release(*args):
-        monkeypatch.undo()
-        signal.raise_signal(signal.SIGINT)
-        return release(*args)
+    async def list_concurrently(cmap):
+        async with trio.open_nursery() as nursery:
+            for _ in range(3):
+                nursery.start_soon(cmap.keys, "no.such.key")
 
-    async def list_keys(cmap):
-        assert await cmap.keys("totem.version") == ["totem.version"]
-        await trio.lowlevel.checkpoint()
-
-    async def main():
-        async with Cmap.initialize() as cmap:
-            monkeypatch.setattr(trio.Lock, "__aexit__", interrupt_and_release)
-            with pytest.raises(KeyboardInterrupt):
-                await list_keys(cmap)
-            await list_keys(cmap)
-
-    trio.run(main)
+    interrupt_everywhere(Cmap, list_concurrently, list_concurrently)
 
 
 @pytest.mark.slow

@@ -84,8 +84,8 @@ class Cpg(Handle[CpgEvent]):
     def leave(self, *, timeout: float | None = None) -> None:
         """Leave the group (cpg_leave(3)). The next `CpgConfchg` lists this process in `left`.
 
-        Once you have called `leave`, `mcast` raises `NotExist`. If this call is cancelled, call `leave` again
-        to finish leaving. To rejoin, initialize a new handle.
+        Pending `mcast` calls send their messages first, and later ones raise `NotExist`. If this call is
+        cancelled, call `leave` again to finish leaving. To rejoin, initialize a new handle.
 
         Raises:
             NotExist: This handle is not in a group.
@@ -117,6 +117,9 @@ class Cpg(Handle[CpgEvent]):
         This method waits while corosync applies flow control. When it returns, the message has not
         necessarily been delivered yet. You only know that it has been delivered once you receive it yourself
         as an event. If the call is cancelled, the message is either delivered in full or not at all.
+
+        Concurrent calls send their messages in the order in which the calls began, so a small message waits
+        for an earlier large one.
 
         Args:
             message: A bytes-like object, an object with a `__bytes__` method, or a sequence of ints.

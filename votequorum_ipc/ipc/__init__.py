@@ -11,6 +11,7 @@ receive events with `next_event`. Messages are `bytes` and include their header.
 | `connection`, `multiplex` | the public API |
 | `exchange`, `event_queue` | match requests with responses, and queue events |
 | `waiting` | schedule the tasks that wait on a connection |
+| `call_order` | keep a handle's calls in order if one of them is delayed |
 | `transport`, `shm`, `datagram` | carry messages over shared memory or sockets |
 | `lifetime`, `resources` | track a connection's state, and release its file descriptors and shared memory |
 | `lingering` | keep a closed connection's socket open until a pending registration is answered |

@@ -64,6 +64,7 @@ class Connection:
         self._events = self._exchange.events
         self._lifetime = Lifetime(resources, self._waiting, backend)
         self._event_observer: Callable[[bytes], None] | None = None
+        self._refusal_observer: Callable[[], None] | None = None
         self._lifetime.register()
 
     @property
@@ -231,6 +232,7 @@ class Connection:
         call = self._new_call(message, 0)
         call.cost = 0
         call.refuse_if_paused = refuse_if_paused
+        call.on_refusal = self._refusal_observer
         await self._backend.await_protected(self._run_batch, [call])
         if call.error is not None:
             raise call.error
@@ -511,6 +513,10 @@ class Connection:
         This lets a handle see the events that its program takes directly from the connection.
         """
         self._event_observer = observer
+
+    def _observe_refusals(self, observer: Callable[[], None]) -> None:
+        """Call `observer` as soon as flow control refuses a `send`, which may be in another task."""
+        self._refusal_observer = observer
 
     @contextlib.contextmanager
     def _notify_on_activity(self, callback: Callable[[], None]) -> Iterator[None]:

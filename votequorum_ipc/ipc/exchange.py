@@ -75,6 +75,7 @@ class PendingCall(Waiter):
         "follow_up",
         "is_skipped_by",
         "message",
+        "on_refusal",
         "refuse_if_paused",
         "response",
         "rollback",
@@ -100,6 +101,8 @@ class PendingCall(Waiter):
         """Returns whether a response belongs to the next call. If so, this call's `response` stays empty."""
         self.refuse_if_paused = False
         """Whether to also fail with `TryAgain` if the flow control level is `FLOW_CONTROL_PAUSED`."""
+        self.on_refusal: Callable[[], None] | None = None
+        """Called as soon as the call fails with `TryAgain`, before its task resumes."""
         self.response = b""
         self.error: CsError | None = None
 
@@ -370,6 +373,8 @@ class Exchange:
     def _reject(self, calls: list[PendingCall]) -> None:
         for call in calls:
             call.error = TryAgain("the daemon has enabled flow control; try again later")
+            if call.on_refusal is not None:
+                call.on_refusal()
             self._finish(call)
             del self._unsent[call]
 

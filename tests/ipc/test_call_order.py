@@ -1,0 +1,340 @@
+"""Calls on one handle that change something take effect in the order in which they began."""
+
+import contextlib
+import itertools
+import random
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+
+import pytest
+
+from harness.backends import TASKS, all_backends, fail_after, settled, task_group
+from harness.config import Config, Device
+from harness.waiting import DEADLINE, eventually
+from tests.cpg_members import WHOLE, member
+from tests.ipc.signals import Raised, signal_at
+from votequorum_ipc import (
+    BadHandle,
+    Cmap,
+    Cpg,
+    CpgMessage,
+    NodelistNotification,
+    NotExist,
+    Timeout,
+    TrackType,
+    ValueType,
+    Votequorum,
+    blocking,
+)
+from votequorum_ipc._runtime.backend import checkpoint, move_on_after
+from votequorum_ipc.ipc.transport import FLOW_CONTROL_PAUSED, FLOW_CONTROL_TRY_AGAIN
+
+KEY = "order.counter"
+
+with_tasks = all_backends(without={"blocking": TASKS})
+
+
+class FlowControl:
+    """Replaces the flow control level that a connection sees."""
+
+    def __init__(self, connection, level=FLOW_CONTROL_PAUSED):
+        self.level = level
+        self.reads = 0
+        connection._transport.flow_control = self.read
+
+    def read(self):
+        self.reads += 1
+        return self.level
+
+
+async def run_in_order(*calls, turns=lambda: 0):
+    """Begin each call in its own task, `turns()` loop iterations after the previous one."""
+    unstarted = iter(calls)
+
+    async def run_next():  # trio starts tasks in any order
+        await next(unstarted)()
+
+    async with task_group() as group:
+        for _ in calls:
+            group.start(run_next)
+            for _ in range(turns()):
+                await checkpoint()
+
+
+async def received_numbers(cpg, count):
+    numbers = []
+    while len(numbers) < count:
+        event = await cpg.next_event()
+        if isinstance(event, CpgMessage):
+            numbers.append(int(event.message[:8]))
+    return numbers
+
+
+def numbered(number, size=8):
+    return b"%-8d" % number + bytes(size - 8)
+
+
+async def check_order(cpg, sizes, turns=lambda: 0):
+    calls = [partial(cpg.mcast, numbered(number, size)) for number, size in enumerate(sizes)]
+
+    async def receive():
+        assert await received_numbers(cpg, len(calls)) == list(range(len(calls)))
+
+    async with task_group() as group:
+        group.start(receive)
+        await run_in_order(*calls, turns=turns)
+
+
+# --- Cpg ---
+
+
+@with_tasks
+async def test_mcasts_stay_in_order_across_sync(start_daemon):
+    """corosync refuses messages until the quorum device has voted for the new ring."""
+    with start_daemon(Config(device=Device())).namespace():
+        async with member() as cpg, Votequorum.initialize() as vq, Cmap.initialize() as cmap:
+            await vq.qdevice_register("disk")
+            await vq.trackstart()
+            await vq.qdevice_poll("disk", True, (await vq.next_event()).ring_id)
+            await cmap.set("runtime.force_gather", "yes")
+            async for nodelist in vq:
+                if isinstance(nodelist, NodelistNotification):
+                    break
+            calls = [partial(cpg.mcast, numbered(number)) for number in range(100)]
+            await run_in_order(*calls, partial(vq.qdevice_poll, "disk", True, nodelist.ring_id))
+            assert await received_numbers(cpg, 100) == list(range(100))
+
+
+@with_tasks
+@pytest.mark.parametrize("level", [FLOW_CONTROL_PAUSED, FLOW_CONTROL_TRY_AGAIN])
+async def test_refused_mcasts_stay_in_order(any_daemon, level):
+    """A new call can begin between a refusal and the moment at which the refused task resumes."""
+    rng = random.Random(0)
+    async with member() as cpg:
+        transport = cpg.connection._transport
+        flow_control = transport.flow_control
+        transport.flow_control = lambda: level if rng.random() < 0.1 else flow_control()
+        await check_order(cpg, [8] * 300, turns=lambda: rng.randrange(3))
+
+
+@with_tasks
+async def test_fragmented_mcasts_stay_in_order(any_daemon):
+    async with member() as cpg:
+        await check_order(cpg, [8, WHOLE + 1, 8, WHOLE + 1, WHOLE + 1, 8])
+
+
+@with_tasks
+async def test_fragments_wait_for_refused_mcast(any_shm_daemon):
+    """The first message is refused after the second call has begun, and fragments ignore the pause."""
+
+    async def pause_and_send_fragments():
+        levels = iter([FLOW_CONTROL_PAUSED] * 8)
+        transport.flow_control = lambda: next(levels, 0)
+        del transport.send
+        await cpg.mcast(numbered(1, WHOLE + 1))
+
+    async with member() as cpg:
+        transport = cpg.connection._transport
+        transport.send = lambda messages: 0  # the ring is full
+        await run_in_order(partial(cpg.mcast, numbered(0)), pause_and_send_fragments)
+        assert await received_numbers(cpg, 2) == [0, 1]
+
+
+@with_tasks
+async def test_new_members_mcasts_stay_in_order(any_daemon):
+    """A new member checks corosync's send queue before it sends much."""
+    with fail_after(DEADLINE):
+        async with Cpg.initialize() as cpg:
+            await cpg.join("group")
+            await check_order(cpg, [8, 2000, 8, 300_000, 8])
+
+
+@with_tasks
+async def test_join_event_is_read_during_queue_check(any_shm_daemon):
+    """No other event follows, so `mcast` must not wait for one."""
+    with fail_after(DEADLINE):
+        async with Cpg.initialize() as cpg:
+            await cpg.join("group")
+            await cpg.connection.wait_for_news()
+
+            async def check_while_another_task_reads():
+                del cpg.connection.has_news
+                await cpg.next_event()
+                return False
+
+            cpg.connection.has_news = lambda: False
+            cpg._send_queue_has_space = check_while_another_task_reads
+            await cpg.mcast(numbered(0, 2000))
+            assert await received_numbers(cpg, 1) == [0]
+
+
+@with_tasks
+async def test_mcasts_start_without_waiting(any_daemon):
+    """A program may close the handle as soon as its tasks have begun."""
+    async with task_group() as group, member() as cpg:
+        for number in range(20):
+            group.start(cpg.mcast, numbered(number))
+        await checkpoint()
+        await checkpoint()
+
+
+@with_tasks
+@pytest.mark.parametrize("cancelled", [0, 1])
+async def test_cancelled_mcast_gives_up_its_turn(any_shm_daemon, cancelled):
+    scopes = []
+
+    async def send(number):
+        with move_on_after(DEADLINE) as scope:
+            scopes.append(scope)
+            await cpg.mcast(numbered(number))
+
+    async with member() as cpg, task_group() as group:
+        flow_control = FlowControl(cpg.connection)
+        for number in range(3):
+            group.start(send, number)
+            await settled()
+        scopes[cancelled].cancel()
+        await settled()
+        flow_control.level = 0
+        assert await received_numbers(cpg, 2) == [1 - cancelled, 2]
+
+
+@with_tasks
+async def test_closing_ends_waiting_mcasts(any_shm_daemon):
+    async def send():
+        with pytest.raises(BadHandle):
+            await cpg.mcast(b"refused")
+
+    with fail_after(DEADLINE):
+        async with task_group() as group, member() as cpg:
+            FlowControl(cpg.connection)
+            for _ in range(100):
+                group.start(send)
+            await settled()
+
+
+@with_tasks
+async def test_leave_waits_for_earlier_mcasts(any_daemon):
+    async def send_too_late():
+        with pytest.raises(NotExist):
+            await cpg.mcast(numbered(2))
+
+    async with member() as cpg:
+        earlier = [partial(cpg.mcast, numbered(0, WHOLE + 1)), partial(cpg.mcast, numbered(1))]
+        await run_in_order(*earlier, cpg.leave, send_too_late)
+        assert await received_numbers(cpg, 2) == [0, 1]
+        assert cpg.member in (await cpg.next_event()).left
+
+
+@with_tasks
+async def test_leave_waits_for_queued_mcast(any_shm_daemon):
+    """The message is refused after `leave` has begun."""
+
+    async def pause_and_leave():
+        levels = iter([FLOW_CONTROL_PAUSED] * 4)
+        transport.flow_control = lambda: next(levels, 0)
+        del transport.send
+        group.start(cpg.local_get)  # A real ring would report that it has space again.
+        await cpg.leave()
+
+    async with member() as cpg, task_group() as group:
+        transport = cpg.connection._transport
+        transport.send = lambda messages: 0  # the ring is full
+        await run_in_order(partial(cpg.mcast, numbered(0)), pause_and_leave)
+        assert await received_numbers(cpg, 1) == [0]
+
+
+@pytest.fixture
+def blocking_member(any_shm_daemon):
+    with blocking.Cpg.initialize() as cpg:
+        cpg.join("group")
+        cpg.next_event(timeout=DEADLINE)
+        yield cpg
+
+
+def test_threads_mcast_in_order(blocking_member):
+    cpg = blocking_member
+    flow_control = FlowControl(cpg._handle.connection)
+    with ThreadPoolExecutor(8) as pool:
+        try:
+            pool.submit(cpg.mcast, numbered(0), timeout=DEADLINE)
+            eventually(lambda: flow_control.reads)
+            for number in range(1, 8):
+                pool.submit(cpg.mcast, numbered(number), timeout=DEADLINE)
+                eventually(lambda waiting=number: len(cpg._lock.sleepers) == waiting)
+            with pytest.raises(Timeout):
+                cpg.mcast(b"gives up its turn", timeout=0.01)
+        finally:
+            flow_control.level = 0
+    cpg.mcast(numbered(8), timeout=DEADLINE)
+    assert [int(cpg.next_event(timeout=DEADLINE).message) for _ in range(9)] == list(range(9))
+
+
+# --- Cmap ---
+
+
+@pytest.fixture
+def counter(any_daemon):
+    with blocking.Cmap.initialize() as cmap:
+        cmap.set(KEY, 7, ValueType.UINT32)
+        yield cmap
+        cmap.delete(KEY)
+
+
+@with_tasks
+async def test_inc_follows_set_during_listing(counter):
+    async with Cmap.initialize() as cmap:
+        await run_in_order(cmap.items, partial(cmap.set, KEY, 0, ValueType.UINT32), partial(cmap.inc, KEY))
+    assert counter.get(KEY) == 1
+
+
+@with_tasks
+async def test_writes_stay_in_order_as_listing_ends(counter):
+    counter.track_add(KEY, TrackType.MODIFY)
+    values = range(100, 200)
+    async with Cmap.initialize() as cmap:
+        calls = []
+        for value in values:
+            if value % 25 == 0:
+                calls.append(partial(cmap.keys, KEY))
+            calls.append(partial(cmap.set, KEY, value, ValueType.UINT32))
+        await run_in_order(*calls, turns=lambda: 1)
+    assert [counter.next_event(timeout=DEADLINE).new for _ in values] == list(values)
+
+
+@with_tasks
+async def test_tracking_follows_writes_during_listing(counter):
+    async with Cmap.initialize() as cmap:
+        first = await cmap.track_add(KEY, TrackType.MODIFY)
+        await run_in_order(
+            cmap.items,
+            partial(cmap.set, KEY, 8, ValueType.UINT32),
+            partial(cmap.track_delete, first),
+            partial(cmap.track_add, KEY, TrackType.MODIFY),
+            partial(cmap.inc, KEY),
+        )
+        changes = iter(cmap.next_event_nowait, None)
+        assert [(change.track, change.new) for change in changes] == [(first, 8), (first + 1, 9)]
+
+
+def test_threads_write_in_order_during_listing(counter, any_daemon):
+    calls = [counter.keys, partial(counter.set, KEY, 0, ValueType.UINT32), partial(counter.inc, KEY)]
+    with ThreadPoolExecutor(3) as pool, any_daemon.frozen():
+        for count, call in enumerate(calls, 1):
+            pool.submit(call, timeout=DEADLINE)
+            eventually(lambda waiting=count: len(counter._lock.sleepers) == waiting)
+    assert counter.get(KEY) == 1
+
+
+@pytest.mark.extended
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+def test_interrupted_call_gives_up_its_turn(shm_daemon):
+    for place in itertools.count(1):
+        with blocking.Cmap.initialize() as cmap:
+            with contextlib.suppress(Raised), signal_at(place):
+                cmap.keys("no.such.key")
+                break
+            if not cmap._handle.connection.has_failed:
+                with pytest.raises(NotExist):
+                    cmap.delete("no.such.key", timeout=DEADLINE)
+    assert place > 30
