@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import select
 from collections.abc import AsyncIterator
 
 import pytest
 
-from harness.backends import TASKS, AsyncFixture, all_backends, settled, task_group
+from harness.backends import TASKS, AsyncFixture, all_backends, fail_after, settled, task_group
 from harness.config import MANY_VOTES
-from harness.waiting import eventually_async
+from harness.waiting import DEADLINE, eventually_async
 from tests.conftest import AnyDaemon
 from tests.support import wait_for_queued_events
 from votequorum_ipc import (
@@ -291,3 +292,50 @@ async def test_retry_after_finalize_is_cancellable(any_shm_daemon, method, args)
             with contextlib.suppress(BadHandle):
                 await call(*args)
     assert scope.cancelled_caught
+
+
+async def dispatch_past_task(start, released):
+    """The first callback starts a task, which only the second event can release."""
+    async with Votequorum.initialize(
+        nodelist_notify=lambda event: start(released.wait), quorum_notify=lambda event: released.set()
+    ) as handle:
+        await handle.trackstart()
+        with fail_after(DEADLINE):
+            await handle.dispatch(DispatchFlags.ONE)
+            assert not released.is_set()
+            await handle.dispatch(DispatchFlags.ONE)
+        assert released.is_set()
+
+
+@all_backends(without={"blocking": TASKS, "trio": "start_soon returns None"}, uvloop=True)
+async def test_dispatch_ignores_asyncio_task(any_shm_daemon):
+    async with asyncio.TaskGroup() as group:
+        await dispatch_past_task(lambda function: group.create_task(function()), asyncio.Event())
+
+
+@all_backends(without={"blocking": TASKS})
+async def test_dispatch_ignores_anyio_task(any_shm_daemon):
+    anyio = pytest.importorskip("anyio")
+    async with anyio.create_task_group() as group:
+        await dispatch_past_task(group.start_soon, anyio.Event())
+
+
+async def fail():
+    raise LookupError
+
+
+@all_backends(without={"blocking": TASKS, "trio": "it has no futures"})
+@pytest.mark.parametrize(
+    "start",
+    [
+        lambda: asyncio.get_running_loop().run_in_executor(None, [].pop),
+        lambda: asyncio.gather(fail()),
+        lambda: asyncio.shield(fail()),
+    ],
+    ids=["executor", "gather", "shield"],
+)
+async def test_dispatch_awaits_future(any_shm_daemon, start):
+    async with Votequorum.initialize(nodelist_notify=lambda event: start()) as handle:
+        await handle.trackstart()
+        with pytest.raises(LookupError):
+            await handle.dispatch(DispatchFlags.ONE)

@@ -49,7 +49,7 @@ _ITERATION_BATCH_SIZE: Final = 32
 
 
 Callback = Callable[[Any], object]
-"""A function or async function that takes one event. Its result is ignored."""
+"""A function or async function that takes one event; see `Handle.dispatch`."""
 
 Hints = Mapping[str, str]
 """Explanations of errors, keyed by request name and error code, such as "getinfo NOT_EXIST". Each is a format
@@ -278,8 +278,12 @@ class Handle(Generic[EventT]):
     async def dispatch(self, flags: DispatchFlags = DispatchFlags.BLOCKING) -> None:
         """Pass incoming events to their callbacks, like `votequorum_dispatch` and `quorum_dispatch`.
 
+        Callbacks run one at a time. If a callback returns a coroutine or a future, this method awaits it
+        before it dispatches the next event. It doesn't wait for a task, such as the result of asyncio's
+        `create_task` or anyio's `start_soon`. Exceptions from callbacks propagate.
+
         An event without a callback counts as dispatched, and is dropped. If another task finalizes the handle
-        while this call is waiting, the call returns. Exceptions from callbacks propagate.
+        while this call is waiting, the call returns.
 
         Args:
             flags: How many events to dispatch, and whether to wait for them.
@@ -294,7 +298,7 @@ class Handle(Generic[EventT]):
         await checkpoint()  # even if we fail, so that a loop that retries the call can be cancelled
         if not was_accessible:
             self._connection._check_open()
-        await self._dispatch(flags, inspect.isawaitable)
+        await self._dispatch(flags, _is_awaited)
 
     async def _dispatch(self, flags: DispatchFlags, is_awaited: Callable[[Any], bool]) -> None:
         """Implement `dispatch` for both the async and the blocking clients.
@@ -523,6 +527,13 @@ def _dispatch_mode(flags: DispatchFlags) -> tuple[bool, bool]:
         return _DISPATCH_MODES[flags]
     except (KeyError, TypeError):
         raise InvalidParam(f"flags must be a DispatchFlags member, got {flags!r}") from None
+
+
+def _is_awaited(result: object) -> bool:
+    """A task is awaitable too, but a callback starts one so that `dispatch` can continue."""
+    is_asyncio_task = hasattr(result, "get_coro")
+    is_anyio_task = type(result).__name__ == "TaskHandle"
+    return inspect.isawaitable(result) and not (is_asyncio_task or is_anyio_task)
 
 
 def _run_callback(callback: Callback | None, event: object) -> object:
