@@ -248,7 +248,7 @@ def test_status_command_shows_who_holds_the_lease(served: Served, tmp_path: Path
 @pytest.mark.parametrize(
     ("page", "program"),
     [
-        ("run-while-quorate", slice(1, 2)),
+        ("run-while-quorate", slice(2, 3)),
         ("../quorum-devices", slice(1, 2)),
     ],
 )

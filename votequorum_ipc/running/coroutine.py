@@ -58,6 +58,11 @@ async def run_while_quorate(
     returns, but never before the previous call has finished. While quorum is unknown, for example while
     corosync restarts, `work` keeps running, but for no longer than a failover normally takes.
 
+    Whatever `work` starts must have ended when it exits, because the lock is then released and the watchdog
+    disarmed. That includes threads, detached tasks, child processes and the open connections of an asyncio
+    server. In particular, a cancelled `asyncio.to_thread` leaves its thread running; see "Run blocking code"
+    in docs/howto/run-while-quorate.md.
+
     The "votequorum_ipc.running" logger reports when and why `work` starts, stops or has to wait. The messages
     about waiting and stopping are warnings. A lock also logs a warning if corosync-qnetd uses `lms` or
     `2nodelms`, with which two nodes can hold the lock.
@@ -68,7 +73,7 @@ async def run_while_quorate(
     - `work` takes more than `stop_within` seconds to finish after it is cancelled. The other nodes may have
       taken over by then.
     - The event loop is blocked for longer than a normal failover plus `stop_within` (about 18 s in total by
-      default), even while the node is quorate. Run blocking code in a thread.
+      default), even while the node is quorate.
 
     Both limits include any time during which the machine is suspended or the process is stopped by a signal.
     If a limit expires during that time, the process is killed without a traceback.

@@ -1,0 +1,107 @@
+"""The recipe for running a thread in `run_while_quorate`, as its guide prints it."""
+
+import asyncio
+import signal
+import subprocess
+import sys
+import threading
+
+import pytest
+
+from harness.backends import settled
+from harness.host import ROOT
+from harness.markdown import code_blocks
+from harness.waiting import DEADLINE, eventually_async
+from tests.cli.command import ENVIRONMENT
+from votequorum_ipc import run_while_quorate
+from votequorum_ipc.testing import simulated_cluster_in_thread
+
+PAGE = (ROOT / "docs" / "howto" / "run-while-quorate.md").read_text()
+[RECIPE] = [code for code in code_blocks(PAGE, "python") if "to_thread" in code]
+WITHOUT_TASK = "task = asyncio.get_running_loop().run_in_executor(None, job, stop)"
+
+MAIN = """
+import sys
+from votequorum_ipc import run_while_quorate
+asyncio.run(run_while_quorate(work, address=sys.argv[1], stop_within=float(sys.argv[2])))
+"""
+STUBBORN_JOB = """
+def job(stop):
+    print("working")
+    threading.Event().wait()
+"""
+
+
+@pytest.fixture
+def cluster():
+    with simulated_cluster_in_thread(nodes=3) as cluster:
+        yield cluster
+
+
+def start(program, cluster, stop_within):
+    argv = [sys.executable, "-u", "-c", program + MAIN, cluster.address(1), str(stop_within)]
+    return subprocess.Popen(
+        argv, env=ENVIRONMENT, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
+    )
+
+
+@pytest.mark.slow
+def test_job_stops_without_quorum(cluster):
+    with start(RECIPE, cluster, DEADLINE) as process:
+        try:
+            assert "working\n" in process.stdout
+            cluster.partition({1}, {2, 3})
+            assert any(line.startswith("waits: no quorum") for line in process.stdout)
+            cluster.heal()
+            assert "working\n" in process.stdout
+        finally:
+            process.kill()
+
+
+@pytest.mark.slow
+def test_stubborn_job_is_killed(cluster):
+    with start(RECIPE + STUBBORN_JOB, cluster, 0.1) as process:
+        try:
+            assert "working\n" in process.stdout
+            cluster.partition({1}, {2, 3})
+            assert process.wait(DEADLINE) == -signal.SIGKILL
+        finally:
+            process.kill()
+
+
+@pytest.mark.parametrize("cancel_all", [False, True])
+def test_second_cancellation_waits_for_job(cluster, cancel_all):
+    recipe = RECIPE
+    if cancel_all:
+        assert WITHOUT_TASK in PAGE
+        recipe = RECIPE.replace("task = asyncio.create_task(asyncio.to_thread(job, stop))", WITHOUT_TASK)
+    namespace = {}
+    exec(recipe, namespace)
+    started, stopping, may_exit = threading.Event(), threading.Event(), threading.Event()
+
+    def slow_job(stop):
+        started.set()
+        stop.wait(DEADLINE)
+        stopping.set()
+        may_exit.wait(DEADLINE)
+
+    async def main():
+        namespace["job"] = slow_job
+        work = run_while_quorate(namespace["work"], address=cluster.address(1), watchdog=False)
+        service = asyncio.create_task(work)
+        try:
+            await eventually_async(started.is_set)
+            cluster.partition({1}, {2, 3})
+            await eventually_async(stopping.is_set)
+            service.cancel()
+            if cancel_all:
+                for task in asyncio.all_tasks() - {asyncio.current_task(), service}:
+                    task.cancel()
+            await settled()
+            assert not service.done()
+        finally:
+            may_exit.set()
+        with pytest.raises(asyncio.CancelledError):
+            await service
+
+    asyncio.run(main())
