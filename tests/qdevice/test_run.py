@@ -16,6 +16,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import replace
 from functools import partial
 from typing import Any
+from unittest import mock
 
 import pytest
 import trio
@@ -125,6 +126,12 @@ async def running(nursery: trio.Nursery) -> DeviceRunner:
 
 
 # --- callback results ---
+
+
+@pytest.mark.parametrize("kind", [mock.Mock, mock.MagicMock, mock.AsyncMock])
+async def test_mock_as_vote_callback(autojump_clock, pair, running, kind):
+    await running.start(pair, kind(return_value=True))
+    assert (await running.until(True)).reason == SAID_YES
 
 
 async def test_callback_receives_cluster_state(

@@ -42,7 +42,7 @@ Vote = Callable[[View], Awaitable[bool] | bool]
 """A vote callback: a function that takes a `View` and returns whether the device votes.
 
 An async function is cancelled at the view's deadline. A regular function must not block. If the callback has
-a `reason` attribute, its value becomes `Ballot.reason`.
+a `reason` attribute that is a string, its value becomes `Ballot.reason`.
 """
 
 OnBallot = Callable[[Ballot], None]
@@ -103,7 +103,8 @@ async def run_qdevice(
         wait_for_corosync: If corosync has not started yet, wait for it instead of raising `Library` or
             `TryAgain`. Errors that waiting cannot fix, such as `Access`, are still raised.
         server_uids: Same as in `QuorumDevice`.
-        report: Called with each `Ballot`. `votequorum-ipc qdevice status` also shows the most recent one.
+        report: A regular function, not an async one, that is called with each `Ballot`.
+            `votequorum-ipc qdevice status` also shows the most recent one.
         task_status: Under trio, `await nursery.start(run_qdevice, name, vote)` returns the `QuorumDevice`
             once it is registered.
 
@@ -225,8 +226,10 @@ class _VotingLoop:
                 _log.warning("quorum device %s: %s", name, DECISION_FAILED, exc_info=error)
             return Ballot(False, reason, view.ring_id)
 
-        default_reason = SAID_YES if vote else SAID_NO
-        return Ballot(vote, getattr(self._vote, "reason", "") or default_reason, view.ring_id)
+        own_reason = getattr(self._vote, "reason", "")
+        if own_reason and isinstance(own_reason, str):  # a mock has every attribute
+            return Ballot(vote, own_reason, view.ring_id)
+        return Ballot(vote, SAID_YES if vote else SAID_NO, view.ring_id)
 
     async def _cast(self, ballot: Ballot, view: View) -> Ballot:
         """Cast a ballot and return it. If the vote wasn't accepted, return a copy with `vote=None`."""
