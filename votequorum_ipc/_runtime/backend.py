@@ -18,7 +18,7 @@ from .asyncio_backend import AsyncioBackend
 from .backend_protocol import Backend, Scope
 from .forking import call_in_child
 from .run_lock import RunLock
-from .trio_backend import TrioBackend, has_default_clock, random_clock_offset
+from .trio_backend import TrioBackend, has_default_clock, has_stopped_clock, random_clock_offset
 
 NO_LOOP: Final = (
     "no event loop is running: await this under trio.run() or asyncio.run(), or use the synchronous API in "
@@ -168,6 +168,11 @@ def clock_offset() -> float:
 def has_virtual_clock() -> bool:
     """Return whether the program has replaced trio's clock, for example with a `MockClock`."""
     return current().name == "trio" and not has_default_clock()
+
+
+def can_time_out() -> bool:
+    """Return whether we `can_wait`, and time passes while we do. It doesn't under a stopped `MockClock`."""
+    return can_wait() and not (current().name == "trio" and has_stopped_clock())
 
 
 async def sleep(seconds: float) -> None:

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Seque
 from typing import TYPE_CHECKING, Any, Final
 
 from .._util.exception_groups import collapse_exception_group
-from .backend_protocol import Args, Event, Result, TaskGroup
+from .backend_protocol import INFINITY, Args, Event, Result, TaskGroup
 from .borrowed import BorrowedModule
 
 if TYPE_CHECKING:
@@ -24,6 +24,12 @@ def has_default_clock() -> bool:
     """Return whether trio runs with its default clock, whose class is not public."""
     clock_type = type(trio.lowlevel.current_clock())
     return clock_type.__module__.startswith("trio.") and clock_type.__name__ != "MockClock"
+
+
+def has_stopped_clock() -> bool:
+    """Return whether trio runs with a `MockClock` that neither runs nor jumps automatically."""
+    clock = trio.lowlevel.current_clock()
+    return getattr(clock, "rate", None) == 0 and getattr(clock, "autojump_threshold", None) == INFINITY
 
 
 def random_clock_offset() -> float:

@@ -21,7 +21,7 @@ import warnings
 from collections.abc import Callable, Collection, Sequence
 from typing import Final
 
-from .._runtime.backend import current_run_lock, shielded, sleep
+from .._runtime.backend import can_time_out, current_run_lock, shielded, sleep
 from .._runtime.backend_protocol import Backend
 from .._runtime.forking import call_in_child, delays_fork, notice_fork
 from .._runtime.readiness import Readiness
@@ -261,7 +261,7 @@ async def _wait_for_exit(lifetimes: Sequence[Lifetime]) -> None:
         while any_server_may_be_exiting():
             await sleep(_EXIT_POLL_INTERVAL)
 
-    if any_server_may_be_exiting():
+    if any_server_may_be_exiting() and can_time_out():
         await shielded(_EXIT_TIMEOUT, wait)
     for lifetime in lifetimes:
         lifetime._waited_for_server_exit = True
