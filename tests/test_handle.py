@@ -339,3 +339,27 @@ async def test_dispatch_awaits_future(any_shm_daemon, start):
         await handle.trackstart()
         with pytest.raises(LookupError):
             await handle.dispatch(DispatchFlags.ONE)
+
+
+@all_backends()
+async def test_closed_iterator_leaves_events(tracked):
+    handle, _ = tracked
+    await change(handle, 2, 3)
+    async with contextlib.aclosing(handle.events()) as events:
+        first = await anext(events)
+    assert [event async for event in events] == []
+    assert [first, await anext(handle.events())] == votes(2, 3)
+
+
+async def test_cancelled_aclosing_keeps_event(any_shm_daemon):
+    async def first_event():
+        async with contextlib.aclosing(handle.events()) as events:
+            event = await anext(events)
+            scope.cancel()
+            return event
+
+    async with Votequorum.initialize() as handle:
+        await handle.trackstart()
+        with move_on_after(DEADLINE) as scope:
+            assert isinstance(await first_event(), NodelistNotification)
+        assert not scope.cancelled_caught

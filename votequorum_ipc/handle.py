@@ -112,6 +112,8 @@ class Handle(Generic[EventT]):
         self._hints = hints
         self._finalized_by: int | None = None
         """The thread that has called `finalize`."""
+        self._is_disconnected = False
+        """Whether `_disconnect` was called."""
         self._events_started = self.STARTS_EVENTS is None
         self._is_iterated = False
         self._warned_about_sharing = False
@@ -126,6 +128,10 @@ class Handle(Generic[EventT]):
     @property
     def _finalized(self) -> bool:
         return self._finalized_by is not None
+
+    @property
+    def _is_closed(self) -> bool:
+        return self._finalized or self._is_disconnected
 
     async def finalize(self) -> None:
         """Close the connection and release all resources, even if cancelled. Pending calls raise `BadHandle`.
@@ -152,6 +158,14 @@ class Handle(Generic[EventT]):
         except BaseException:
             await self._connection._close()
             raise
+
+    async def _disconnect(self) -> None:
+        """Close the connection on the program's behalf.
+
+        A waiting `dispatch` returns, as after `finalize`, but the program may still call `finalize` itself.
+        """
+        self._is_disconnected = True
+        await self._connection.aclose()
 
     async def _flush(self) -> None:
         """Make the last calls before the connection is closed."""
@@ -187,15 +201,18 @@ class Handle(Generic[EventT]):
 
     # --- events ---
 
-    def __aiter__(self) -> AsyncIterator[EventT]:
+    def __aiter__(self) -> _EventIterator[EventT]:
         return self.events()
 
-    def events(self) -> AsyncIterator[EventT]:
+    def events(self) -> _EventIterator[EventT]:
         """Return an endless iterator over the events, in order. `async for event in handle` is equivalent.
 
         If several tasks iterate over the same handle, each event goes to only one of them. If every task
         needs to see every event, give each task its own handle. Iterating before `trackstart` emits a
         warning, because no event would ever arrive.
+
+        The iterator works with `contextlib.aclosing`. Its `aclose` method only ends the iteration: the handle
+        stays open, and keeps its unread events.
 
         The handle only receives events while a task is waiting on it, either for an event or for a response.
         At other times the daemon holds the events, first in a 12 KiB ring and then in its own memory.
@@ -326,7 +343,7 @@ class Handle(Generic[EventT]):
                 return
             if self._connection.has_news():
                 await checkpoint()
-        if only_one and not self._finalized:
+        if only_one and not self._is_closed:
             raise TryAgain("no event is pending")
 
     async def _event_to_dispatch(self, wait: bool) -> EventT | None:
@@ -339,7 +356,7 @@ class Handle(Generic[EventT]):
             if event is None and wait:
                 event = await self.next_event()
         except BadHandle:
-            if self._finalized:
+            if self._is_closed:
                 return None
             raise
         return event
@@ -513,13 +530,20 @@ def event_decoder(
 class _EventIterator(AsyncIterator[EventT]):
     def __init__(self, handle: Handle[EventT]) -> None:
         self._handle = handle
+        self._is_closed = False
 
     async def __anext__(self) -> EventT:
+        if self._is_closed:
+            raise StopAsyncIteration
         try:
             self._handle._start_iteration_step()
             return await self._handle.next_event()
         finally:
             self._handle._is_iterated = False
+
+    async def aclose(self) -> None:
+        """End the iteration. This is not a checkpoint, so that a block can't lose the event it has taken."""
+        self._is_closed = True
 
 
 def _dispatch_mode(flags: DispatchFlags) -> tuple[bool, bool]:

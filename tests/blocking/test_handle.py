@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import inspect
 import select
 import subprocess
@@ -354,3 +355,12 @@ def test_package_exports_all_blocking_clients() -> None:
     with pytest.raises(AttributeError, match="has no attribute 'Nothing'"):
         package.Nothing  # noqa: B018
     assert {"Cfg", "Cmap", "Cpg", "Quorum", "Votequorum"} <= {*dir(package)}
+
+
+def test_closed_iterator_leaves_events(any_shm_daemon):
+    with Votequorum.initialize() as vq:
+        vq.trackstart()
+        with contextlib.closing(vq.events(timeout=DEADLINE)) as events:
+            assert isinstance(next(events), NodelistNotification)
+        assert list(events) == []
+        assert isinstance(vq.next_event(timeout=DEADLINE), QuorumNotification)

@@ -20,6 +20,7 @@ pytestmark = pytest.mark.extended
 pytest.importorskip("mypy")
 
 TRIO = """
+from contextlib import aclosing
 from typing import assert_type
 import trio
 from votequorum_ipc import Cfg, Cmap, NodeInfo, Quorum, QuorumState, Votequorum, cluster_status, watch_quorum
@@ -32,6 +33,8 @@ async def main() -> None:
         async for event in vq.events():
             assert_type(event.context, int)
             break
+        async with aclosing(vq.events()) as events:
+            assert_type((await anext(events)).context, int)
     async with Cmap.initialize() as cmap, Cfg.initialize() as cfg:
         assert_type(cmap, Cmap)
         assert_type(await cmap.keys("nodelist."), list[str])
@@ -46,6 +49,7 @@ trio.run(main)
 ASYNCIO = TRIO.replace("trio.run(main)", "asyncio.run(main())").replace("import trio", "import asyncio")
 
 BLOCKING = """
+from contextlib import closing
 from typing import assert_type
 from votequorum_ipc import NodeInfo, QuorumState, RingId, wire
 from votequorum_ipc.blocking import Cfg, Cmap, Quorum, Votequorum, cluster_status, watch_quorum
@@ -57,6 +61,8 @@ with Votequorum.initialize(timeout=1) as vq, Quorum.initialize() as quorum:
     for event in vq.events(timeout=1):
         assert_type(event.context, int)
         break
+    with closing(vq.events()) as events:
+        assert_type(next(events).context, int)
 with Cmap.initialize() as cmap, Cfg.initialize() as cfg:
     assert_type(cmap.keys("nodelist."), list[str])
     assert_type(cfg.local_get(), int)

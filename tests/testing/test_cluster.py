@@ -8,7 +8,7 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from votequorum_ipc import Library
+from votequorum_ipc import BadHandle, DispatchFlags, Library, QuorumState, watch_quorum
 from votequorum_ipc.cluster import ClusterConfig, ConfigurationError
 from votequorum_ipc.testing import DeviceConfig, Latency, configuration, simulated_cluster
 from votequorum_ipc.testing.cluster import QuorumOptions
@@ -78,3 +78,56 @@ async def test_tie_breaker_as_flag(enabled):
         cluster.partition({1, 2})
         assert cluster.has_quorum(1) == enabled
         assert not cluster.has_quorum(3)
+
+
+@pytest.mark.parametrize("stop", ["kill", "leave"])
+async def test_handle_closes_under_stopped_clock(mock_clock, stop):
+    async with simulated_cluster() as cluster, cluster.connect(1) as vq:
+        getattr(cluster, stop)(1)
+        with pytest.raises(Library):
+            await vq.getinfo()
+    assert "closed" in repr(vq)
+
+
+async def test_watcher_notices_kill_under_stopped_clock(mock_clock):
+    async with simulated_cluster() as cluster, watch_quorum(cluster.address(1)) as views:
+        assert (await anext(views)).state is QuorumState.QUORATE
+        cluster.kill(1)
+        assert (await anext(views)).state is QuorumState.UNKNOWN
+
+
+async def test_closing_waits_for_exit_if_clock_jumps(autojump_clock):
+    async with simulated_cluster() as cluster, cluster.connect(1):
+        cluster.kill(1)
+    assert trio.current_time() == pytest.approx(0.03)
+
+
+@pytest.mark.parametrize("flags", [DispatchFlags.BLOCKING, DispatchFlags.ONE])
+@pytest.mark.parametrize("connect", ["connect", "connect_quorum"])
+async def test_dispatch_returns_when_cluster_stops(connect, flags):
+    async with trio.open_nursery() as nursery, simulated_cluster() as cluster:
+        handle = await getattr(cluster, connect)(1)
+        nursery.start_soon(handle.dispatch, flags)
+        await wait_all_tasks_blocked()
+        assert nursery.child_tasks
+    with pytest.raises(BadHandle):
+        await handle.dispatch()
+    await handle.finalize()  # a test's own cleanup may run after the cluster's
+
+
+@pytest.mark.parametrize("latency", [None, Latency(seed=1)])
+@pytest.mark.parametrize(("detection_delay", "seconds"), [(False, 0), (True, 0), (True, 20)])
+async def test_paused_node_with_device_can_leave(detection_delay, seconds, latency):
+    options = {"device": DeviceConfig(), "detection_delay": detection_delay, "latency": latency}
+    async with simulated_cluster(2, **options) as cluster:
+        cluster.qdevice(1)
+        cluster.settle()
+        cluster.pause(1)
+        cluster.advance(seconds)
+        cluster.leave(1)
+        cluster.settle()
+        cluster.up(1)
+        cluster.qdevice(1)
+        cluster.partition({1}, {2})
+        cluster.settle()
+        assert cluster.has_quorum(1)

@@ -103,15 +103,18 @@ class Handle(Generic[EventT]):
             return error
         return Timeout(f"{error}; the handle is still usable")
 
-    def __iter__(self) -> Iterator[EventT]:
+    def __iter__(self) -> _EventIterator[EventT]:
         return self.events()
 
-    def events(self, *, timeout: float | None = None) -> Iterator[EventT]:
+    def events(self, *, timeout: float | None = None) -> _EventIterator[EventT]:
         """Return an endless iterator over the events, in order. `for event in handle` is equivalent.
 
         If several threads iterate, each event goes to only one of them. The handle only receives events while
         one of its methods is running. The rest of the time, the daemon queues them, first in a 12 KiB ring
         and then in its own memory.
+
+        The iterator works with `contextlib.closing`. Its `close` method only ends the iteration: the handle
+        stays open, and keeps its unread events.
 
         Args:
             timeout: The maximum time to wait for each event, in seconds.
@@ -219,9 +222,16 @@ class _EventIterator(Iterator[EventT]):
     def __init__(self, handle: Handle[EventT], timeout: float | None) -> None:
         self._handle = handle
         self._timeout = timeout
+        self._is_closed = False
 
     def __next__(self) -> EventT:
+        if self._is_closed:
+            raise StopIteration
         return self._handle._take_event(self._next_event, self._timeout)
+
+    def close(self) -> None:
+        """End the iteration."""
+        self._is_closed = True
 
     async def _next_event(self) -> EventT:
         async_handle = self._handle._handle

@@ -93,7 +93,8 @@ class SimulatedCluster(Simulation):
     async def connect(self, node: int = 1, **callbacks: Any) -> Votequorum:
         """Connect to a node's votequorum service.
 
-        If the handle is still open when the cluster stops, it is closed automatically.
+        If the handle is still open when the cluster stops, it is closed automatically, and a waiting
+        `dispatch` returns.
 
         Args:
             node: The node's id.
@@ -120,7 +121,7 @@ class SimulatedCluster(Simulation):
         """Close the handles from `connect` and `connect_quorum`, and then the nodes' services."""
         with trio.CancelScope(shield=True):
             for handle in self._handles:
-                await handle.connection.aclose()
+                await handle._disconnect()
         self.close()
 
 

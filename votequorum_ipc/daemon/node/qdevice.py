@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import contextlib
+
 from ...cluster import (
     ConnectionClosed,
     Output,
     QdevicePoll,
     QdeviceRegister,
     QdeviceUnregister,
+    Request,
     Response,
     ServiceKind,
     TrackStart,
 )
-from ...errors import Access, CsErrorCode, error_from_code
+from ...errors import Access, CsErrorCode, Library, error_from_code
 from ...types import NodelistNotification, RingId
 from ..engine import Engine
 
@@ -54,7 +57,7 @@ class SimulatedDevice:
     def withdraw(self) -> None:
         """Unregister the device and stop polling."""
         if self.is_running:
-            self._engine.submit(self._conn, QdeviceUnregister(self.name))
+            self._submit(QdeviceUnregister(self.name))
             self._stop()
 
     def _receive(self, output: Output) -> None:
@@ -69,16 +72,21 @@ class SimulatedDevice:
                 self._error = output.error
                 self._stop()
             elif isinstance(output.request, QdeviceRegister):
-                self._engine.submit(self._conn, TrackStart())
+                self._submit(TrackStart())
 
     def _poll(self) -> None:
         self._engine.cancel_alarm(self._alarm)
         if self.is_running and self._ring_id is not None:
-            self._engine.submit(self._conn, QdevicePoll(self.name, self._vote, self._ring_id))
+            self._submit(QdevicePoll(self.name, self._vote, self._ring_id))
         device = self._engine.model.config.device
         if self.is_running and device is not None:
             interval = device.timeout / 1000 / _POLLS_PER_TIMEOUT
             self._alarm = self._engine.set_alarm(interval, self._poll)
+
+    def _submit(self, request: Request) -> None:
+        # If the node has stopped, its last events reach us before `ConnectionClosed` does.
+        with contextlib.suppress(Library):
+            self._engine.submit(self._conn, request)
 
     def _stop(self) -> None:
         self.is_running = False
