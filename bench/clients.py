@@ -181,9 +181,21 @@ async def serve_in_loop(run_tasks: Callable[[Callable[[int], Any], int], Any]) -
             for _ in range(count):
                 await vq.getinfo()
 
+        async def mcast(count: int) -> None:
+            for _ in range(count):
+                await cpg.mcast(PAYLOAD)
+
         for line in sys.stdin:
             name, count = line.split()
-            if name == "tasks":
+            if name == "mcast":
+                for _ in range(int(count) // TASKS):
+                    await mcast(TASKS)
+                    await receive_batches(cpg, TASKS)
+            elif name == "mcast_tasks":
+                for _ in range(int(count) // TASKS):
+                    await run_tasks(mcast, 1)
+                    await receive_batches(cpg, TASKS)
+            elif name == "tasks":
                 await run_tasks(getinfo, int(count) // TASKS)
             elif name == "receive":
                 await receive(cpg, int(count))

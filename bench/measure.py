@@ -32,7 +32,7 @@ CTYPES_COMMANDS: Final = ("getinfo", "connect", "once", "memory")
 RECEIVE_COMMANDS: Final = ("receive", "receive_batches")
 """Before these commands, a C program sends the messages. Sending is not part of the measurement."""
 
-CALL_DIVISORS: Final = {"mcast": 3, "connect": 20, "trackstart": 5, "once": 200}
+CALL_DIVISORS: Final = {"mcast": 3, "mcast_tasks": 3, "connect": 20, "trackstart": 5, "once": 200}
 """Slow commands are repeated less often than `getinfo`, by these factors."""
 
 

@@ -47,6 +47,8 @@ ROWS: Final = (
     Row(
         f"cpg: send {TASKS} messages of 100 bytes and receive them, per message", "blocking", "mcast", "mcast"
     ),
+    Row("cpg: the same from one asyncio task", "asyncio", "mcast", "mcast"),
+    Row(f"cpg: the same from {TASKS} concurrent asyncio tasks", "asyncio", "mcast_tasks", "mcast"),
     Row("cpg: receive a queued message of 100 bytes with `async for`, trio", "trio", "receive", "receive"),
     Row("cpg: the same [in batches](#receiving-from-a-busy-group)", "trio", "receive_batches", "receive"),
     Row(f"decode a quorum notification with {MAX_NODES} nodes", "blocking", "decode_quorum", ""),
