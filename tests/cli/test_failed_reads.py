@@ -305,4 +305,5 @@ async def test_unread_config_version_is_unknown() -> None:
     assert result.returncode == 3
     assert fault.unread in result.stdout
     assert value(metrics, "configuration_warning", warning="config_version_differs") is None
+    assert value(metrics, "configuration_warning", warning="reload_refused") is None
     assert value(metrics, "service_up", service=fault.source) == 0

@@ -164,7 +164,8 @@ def samples(overview: Overview, errors: Mapping[str, int]) -> Iterator[Sample]:
         yield from _quorum_samples(overview.status)
     if overview.reported is not None:
         yield from _status_samples(overview.reported)
-        for warning, message in configuration_warnings(overview.reported, overview.config_versions).items():
+        checks = configuration_warnings(overview.reported, overview.config_versions, overview.reload_refused)
+        for warning, message in checks.items():
             # Without the node list, the absence of a warning means nothing.
             if message or "cmap" not in overview.errors:
                 yield "corosync_configuration_warning", (warning,), bool(message)

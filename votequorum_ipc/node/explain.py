@@ -305,9 +305,14 @@ def _one_of(node_ids: Collection[int], names: Mapping[int, str]) -> str:
 
 # --- Configuration problems ---
 
+_RELOAD_REFUSED: Final = (
+    "corosync refused the last reload, so corosync.conf differs from the running configuration: "
+    "corosync's log has the reason, and a successful reload clears this warning"
+)
+
 
 def configuration_warnings(
-    status: ClusterStatus, versions: Mapping[int, int] | None = None
+    status: ClusterStatus, versions: Mapping[int, int] | None = None, reload_refused: bool | None = None
 ) -> dict[str, str]:
     """Check a running cluster for likely configuration problems.
 
@@ -318,6 +323,7 @@ def configuration_warnings(
     Args:
         status: This node's status.
         versions: The `config_version` of each member. If None, that check is omitted from the result.
+        reload_refused: Whether this node refused its last reload. If None, that check is omitted too.
 
     Returns:
         A dict that maps the name of each check to a message. The message is empty if the check passed.
@@ -361,6 +367,8 @@ def configuration_warnings(
         warnings["node_id_changed"] = _node_id_changed(status)
     if versions is not None:
         warnings["config_version_differs"] = _outdated_versions(versions, status.names)
+    if reload_refused is not None:
+        warnings["reload_refused"] = _RELOAD_REFUSED if reload_refused else ""
     return warnings
 
 

@@ -14,7 +14,7 @@ from typing import Final, TypeVar
 
 from .._runtime.backend import current_time, move_on_after
 from .._util.pickling import restore_with_defaults
-from ..errors import BeingDecided, CsError, NotSupported, Timeout, TryAgain
+from ..errors import BeingDecided, CsError, CsErrorCode, NotSupported, Timeout, TryAgain
 from ..ipc import sibling
 from ..types import ClusterStatus, ConfiguredNode, Link, QuorumView
 from .explain import is_failure
@@ -46,6 +46,10 @@ _MAX_ATTEMPTS: Final = 5
 """Maximum number of attempts in `read_once`, which has to start over if the status changes while it is
 reading the links."""
 
+_RELOAD_STATUS: Final = "config.reload_status"
+"""The result of this node's last reload, as a `CsErrorCode`. The key doesn't exist before the first reload,
+and a syntax error in corosync.conf leaves it unchanged (exec/cfg.c)."""
+
 
 def _service_of(source: str) -> str:
     """Return the member of `SOURCES` that a key of `Overview.errors` belongs to."""
@@ -64,7 +68,7 @@ class Overview:
     """The daemon's statistics; None if they could not be read."""
     errors: Mapping[str, CsError] = field(default_factory=dict)
     """Maps each data source that failed (see `SOURCES`) to its error. If cmap provided the node list but not
-    `config_versions`, the key is "versions"."""
+    `config_versions` and `reload_refused`, the key is "versions"."""
     seconds: Mapping[str, float] = field(default_factory=dict)
     """Maps each data source to the time that its query took, in seconds."""
     view: QuorumView | None = None
@@ -74,6 +78,9 @@ class Overview:
     if corosync isn't waiting for the device."""
     config_versions: Mapping[int, int] | None = None
     """The `totem.config_version` of each member, which is 0 if unset. None if the versions were not read."""
+    reload_refused: bool | None = None
+    """Whether corosync has recorded that it refused this node's last reload. This is read together with
+    `config_versions`, and is None if they were not read."""
 
     @property
     def unanswered(self) -> list[str]:
@@ -211,10 +218,18 @@ class _Reading:
                 self.errors["cmap"] = view.error  # The node list is part of the quorum query.
         links, statistics = await self.links_and_statistics(nodes)
         versions = None
+        reload_refused = None
         if with_versions and view.status is not None and "cmap" not in self.errors:
-            versions = await self._config_versions(view.status)
+            versions, reload_refused = await self._configuration_state(view.status)
         return Overview(
-            view.reported, links, statistics, self.errors, self.durations, view, config_versions=versions
+            view.reported,
+            links,
+            statistics,
+            self.errors,
+            self.durations,
+            view,
+            config_versions=versions,
+            reload_refused=reload_refused,
         )
 
     async def links_and_statistics(
@@ -235,14 +250,19 @@ class _Reading:
             return None, statistics
         return links_with_statistics, statistics
 
-    async def _config_versions(self, status: ClusterStatus) -> dict[int, int] | None:
-        """Return the `config_version` of each member, or None if the versions can't be read."""
+    async def _configuration_state(self, status: ClusterStatus) -> tuple[dict[int, int] | None, bool | None]:
+        """Return the `config_version` of each member, and whether this node refused its last reload.
+
+        Both are None if they can't be read.
+        """
         keys = {f"runtime.members.{each.node_id}.config_version": each.node_id for each in status.members}
-        query = self._services.configuration.call(lambda cmap: cmap.get_all(list(keys)))
+        query = self._services.configuration.call(lambda cmap: cmap.get_all([*keys, _RELOAD_STATUS]))
         values = await self._attempt("versions", query, max(self._deadline - current_time(), 0))
         if values is None:
-            return None
-        return {keys[key]: version for key, version in values.items() if isinstance(version, int)}
+            return None, None
+        reload_status = values.pop(_RELOAD_STATUS, CsErrorCode.OK)
+        versions = {keys[key]: version for key, version in values.items() if isinstance(version, int)}
+        return versions, reload_status != CsErrorCode.OK
 
     async def _attempt(self, source: str, query: Awaitable[T], timeout: float) -> T | None:
         started_at = current_time()

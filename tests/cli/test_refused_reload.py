@@ -1,0 +1,72 @@
+"""Tests for the warning about a refused reload, in `health` and in the exporter's metrics."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+import trio
+from prometheus_client import generate_latest
+
+from harness.config import Config, Node
+from harness.waiting import DEADLINE
+from tests.conftest import StartDaemon
+from tests.exporter.scraping import parsed, value
+from votequorum_ipc.cli.health import HealthState
+from votequorum_ipc.exporter.collector import CorosyncCollector
+from votequorum_ipc.node.overview import Observer
+from votequorum_ipc.testing import simulated_cluster
+
+from .command import run_cli, votequorum_ipc
+
+WARNING = "corosync refused the last reload"
+HEALTH = ("health", "--timeout", str(DEADLINE))
+
+
+async def metric(address: str | None = None) -> float | None:
+    async with Observer(address, seconds=DEADLINE) as observer:
+        overview = await observer.read()
+    scrape = parsed(generate_latest(CorosyncCollector(lambda: overview)).decode())
+    return value(scrape, "configuration_warning", warning="reload_refused")
+
+
+@pytest.mark.slow
+def test_warning_follows_real_reloads(start_daemon: StartDaemon) -> None:
+    """corosync refuses to change the address of a knet link."""
+    daemon = start_daemon(Config(nodes=(Node(1, "127.0.0.1"),), knet=True))
+    file = daemon.directory / "corosync.conf"
+    original = file.read_text()
+
+    def reported() -> tuple[int, bool, float | None]:
+        health = votequorum_ipc(daemon, *HEALTH, "--warning", "margin=")
+        with daemon.namespace():
+            return health.returncode, WARNING in health.stdout, trio.run(metric)
+
+    assert reported() == (HealthState.OK, False, 0)
+
+    file.write_text(original.replace("127.0.0.1", "127.0.0.2"))
+    daemon.run(["corosync-cfgtool", "-R"])
+    assert reported() == (HealthState.WARNING, True, 1)
+
+    file.write_text(original)
+    daemon.run(["corosync-cfgtool", "-R"], check=True)
+    assert reported() == (HealthState.OK, False, 0)
+
+
+async def test_warning_follows_simulated_reloads() -> None:
+    async with simulated_cluster(nodes=3) as cluster:
+        address = cluster.address(2)
+        original = cluster.config
+
+        async def reported() -> tuple[int, bool, float | None]:
+            health = await trio.to_thread.run_sync(run_cli, *HEALTH, "--address", address)
+            return health.returncode, WARNING in health.stdout, await metric(address)
+
+        assert await reported() == (HealthState.OK, False, 0)
+
+        with pytest.raises(ValueError, match="expected_votes"):
+            cluster.reload(replace(original, expected_votes=-1))
+        assert await reported() == (HealthState.WARNING, True, 1)
+
+        cluster.reload(original)
+        assert await reported() == (HealthState.OK, False, 0)
