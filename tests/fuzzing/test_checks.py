@@ -87,8 +87,10 @@ def test_use_after_free_is_found_after_disconnect(c_server, transport):
         check_server(command(c_server, transport, "stale-state"), ADDRESS, steps)
     [note] = failure.value.__notes__
     assert "heap-use-after-free" in note
+    assert "freed by thread" in note
+    assert "previously allocated by thread" in note
     assert note.splitlines()[-1].startswith("SUMMARY: AddressSanitizer")
-    assert len(note.splitlines()) <= 16
+    assert len(note.splitlines()) <= 60
 
 
 @both_transports

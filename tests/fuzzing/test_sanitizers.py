@@ -2,6 +2,7 @@
 
 import os
 import shlex
+import subprocess
 import tempfile
 
 import pytest
@@ -9,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from harness.waiting import DEADLINE
-from votequorum_ipc.fuzzing import ProgramFailed, check_client, checks, runs, sanitizers
+from votequorum_ipc.fuzzing import ProgramFailed, check_client, checks, runs, sanitizers, serving
 from votequorum_ipc.strategies import fuzz_settings
 from votequorum_ipc.strategies.cases import Frame, Reply, ServerScript
 from votequorum_ipc.wire import votequorum
@@ -63,6 +64,59 @@ def test_report_in_long_output(offset):
     before = "\n" * (sanitizers._BLOCK_SIZE + offset)
     report = report_in(f"{before}{ASAN}\x1b[2J\nSUMMARY: overflow\n" + "later\n" * 100)
     assert report.text == f"{ASAN}\\x1b[2J\nSUMMARY: overflow"
+
+
+USE_AFTER_FREE = r"""
+#include <stdio.h>
+#include <stdlib.h>
+static int *item;
+static void create_item(void) { item = malloc(sizeof *item); }
+static void discard_item(void) { free(item); }
+static void use_item(void) { ++*item; }
+static void nested(int depth, void (*action)(void)) { depth ? nested(depth - 1, action) : action(); }
+int main(void) {
+    for (int line = 0; line < 100; line++) fprintf(stderr, "log line %d\n", line);
+    nested(50, create_item);
+    nested(50, discard_item);
+    nested(50, use_item);
+}
+"""
+
+
+@pytest.fixture(scope="module")
+def use_after_free(c_client, tmp_path_factory):
+    """A program with a long log and deep stacks. `c_client` shows that the compiler works."""
+    path = tmp_path_factory.mktemp("sanitizers") / "program"
+    build = ["gcc", "-g", "-fsanitize=address", "-o", path, "-xc", "-"]
+    subprocess.run(build, input=USE_AFTER_FREE, text=True, check=True)
+    return str(path)
+
+
+def assert_shows_all_stacks(note):
+    for function in ("use_item", "discard_item", "create_item"):
+        assert f" in {function} " in note
+    assert "SUMMARY: AddressSanitizer: heap-use-after-free" in note
+    assert len(note.splitlines()) < 100
+
+
+@pytest.mark.parametrize("shell", ["exec {}", "{}; true"], ids=["crash", "wrapped"])
+def test_client_report_has_all_stacks(use_after_free, shell):
+    command = ["sh", "-c", shell.format(use_after_free)]
+    with pytest.raises(ProgramFailed) as failure:
+        check_client(command, ServerScript(), address=f"@sanitizers-{os.getpid()}-{{service}}")
+    assert_shows_all_stacks(failure.value.__notes__[0])
+
+
+def test_startup_crash_has_stacks_and_log_excerpt(use_after_free):
+    with (
+        pytest.raises(RuntimeError, match="before listening") as failure,
+        serving([use_after_free], f"@sanitizers-{os.getpid()}"),
+    ):
+        pass
+    [note] = failure.value.__notes__
+    assert_shows_all_stacks(note)
+    assert "log line 99" in note
+    assert "log line 50" not in note
 
 
 def test_abort_is_never_tolerated():

@@ -132,6 +132,13 @@ def test_race_fails(server, stop):
     assert "Previous write" in report
 
 
+def test_fatal_race_shows_both_sides(server, monkeypatch):
+    monkeypatch.setenv("TSAN_OPTIONS", "symbolize=0:halt_on_error=1")
+    report = report_of(server("race", sanitizer=TSAN))
+    assert "of size 4 at" in report.partition("Previous write")[0]
+    assert "Previous write" in report
+
+
 def test_locked_counter_passes(server, shown):
     check_server(server(sanitizer=TSAN), ADDRESS, HOSTILE)
     assert not shown

@@ -17,11 +17,12 @@ from ..strategies.steps import Step
 from .command import Command
 from .descendants import find_orphans, kill_with_descendants, wait_for_workers, wait_until_idle
 from .pauses import Patience, patience_for, remember_pause
-from .processes import describe_exit, died_of_exception, output_excerpt, output_text, wait_for_exit
+from .processes import describe_exit, died_of_exception, output_text, wait_for_exit
 from .sanitizers import (
     LEAK_SANITIZER,
     REPORT_TIMEOUT,
     Report,
+    excerpt_with_report,
     sanitizer_environment,
     sanitizer_report,
     tolerated_sanitizers,
@@ -313,7 +314,7 @@ def _run_client(
             ), session.used_services
         if isinstance(error, ProgramFailed):
             kill_with_descendants(process, [stdout, stderr])
-        _add_notes(error, _excerpt(returncode, report, [stdout, stderr]), is_healthy_run)
+        _add_notes(error, _excerpt(command, returncode, report, [stdout, stderr]), is_healthy_run)
         raise error
 
 
@@ -348,12 +349,17 @@ def _exit_problem(
     return None
 
 
-def _excerpt(returncode: int | None, report: Report | None, outputs: list[IO[bytes]]) -> str:
-    excerpt = "\n".join(filter(None, map(output_excerpt, outputs)))
+def _excerpt(
+    command: Command, returncode: int | None, report: Report | None, outputs: list[IO[bytes]]
+) -> str:
     has_crashed = returncode is not None and returncode < 0
-    if report is None or (has_crashed and report.is_shown_in(excerpt)):
-        return excerpt
-    return report.text
+    if report is not None and not has_crashed:
+        return report.text
+    excerpts = []
+    for output in outputs:
+        if excerpt := excerpt_with_report(output, _find_report(command, returncode, [output])):
+            excerpts.append(excerpt)
+    return "\n".join(excerpts)
 
 
 def _add_notes(error: Exception, excerpt: str, is_healthy_run: bool) -> None:

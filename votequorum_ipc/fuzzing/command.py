@@ -17,7 +17,8 @@ from ..addresses import KNOWN_SERVICES
 from ..ipc.diagnosis import listening_sockets
 from ..ring.files import SHM_DIRECTORY
 from ..strategies.services import Service, service_names
-from .processes import Stopwatch, describe_exit, is_busy, output_excerpt, process_state, wait_for_exit
+from .processes import Stopwatch, describe_exit, is_busy, process_state, wait_for_exit
+from .sanitizers import excerpt_with_report, sanitizer_report, tolerated_sanitizers
 from .starting import Retries
 
 START_TIMEOUT: Final = 10.0
@@ -108,7 +109,8 @@ def started_server(
                 time.sleep(_POLL_INTERVAL)
             yield process, output
         except Exception as error:
-            if excerpt := output_excerpt(output):
+            report = sanitizer_report(output, tolerated_sanitizers(command, env or os.environ))
+            if excerpt := excerpt_with_report(output, report):
                 error.add_note(f"the server printed:\n{excerpt}\n")
             raise
         finally:

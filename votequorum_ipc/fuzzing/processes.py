@@ -119,13 +119,15 @@ def describe_exit(returncode: int) -> str:
     return f"was killed by {name}"
 
 
-def output_excerpt(output: IO[bytes]) -> str:
-    """Return the first and last lines of a program's output, with control characters escaped."""
+def output_excerpt(output: IO[bytes], start: int = 0, end: int | None = None) -> str:
+    """Return the first and last lines of `output[start:end]`, with control characters escaped."""
+    if end is None:
+        end = os.fstat(output.fileno()).st_size
+    head_end = min(end, start + _MAX_READ_BYTES)
+    tail_start = max(head_end, end - _MAX_READ_BYTES)
     # Use pread(), because the program shares the file offset and may still be writing.
-    size = os.fstat(output.fileno()).st_size
-    data = os.pread(output.fileno(), _MAX_READ_BYTES, 0)
-    tail_start = max(len(data), size - _MAX_READ_BYTES)
-    data += os.pread(output.fileno(), _MAX_READ_BYTES, tail_start)
+    data = os.pread(output.fileno(), max(0, head_end - start), start)
+    data += os.pread(output.fileno(), end - tail_start, tail_start)
 
     text = data.decode(errors="replace").partition(_SHADOW_DUMP)[0]
     lines = printable_lines(text)

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Final
 
-from .processes import printable_lines
+from .processes import output_excerpt, printable_lines
 
 LEAK_SANITIZER: Final = "LeakSanitizer"
 THREAD_SANITIZER: Final = "ThreadSanitizer"
@@ -62,12 +62,20 @@ _ABORTING: Final = re.compile(rb"==ABORTING")
 
 _VALGRIND_HEADING: Final = re.compile(rb"==\d+== .*\n==\d+== +at 0x")
 
+_FRAME: Final = re.compile(rb"    #(?P<depth>\d+) ")
+"""Matches a frame of a sanitizer's stack."""
+
 _SETTING: Final = re.compile(r"(?P<variable>\w+_OPTIONS)=|halt_on_error=(?P<value>\w+)")
 
 _BLOCK_SIZE: Final = 1 << 20
 _MAX_HEADING_SIZE: Final = 1 << 12
-_MAX_REPORT_SIZE: Final = 1 << 16
-_MAX_REPORT_LINES: Final = 40
+_MAX_REPORT_SIZE: Final = 1 << 20
+
+_MAX_FRAMES: Final = 20
+"""The limit for each stack, so that a deep one can't crowd out the others."""
+
+_MAX_REPORT_LINES: Final = 70
+"""Enough for three stacks: the access, the free and the allocation."""
 
 
 @dataclass(frozen=True)
@@ -76,14 +84,14 @@ class Report:
 
     tool: str
     text: str
-    """The start of the report, with control characters escaped."""
+    """The start of the report, with its stacks shortened and control characters escaped."""
+    start: int
+    end: int
+    """The offsets in the output between which `text` was found."""
 
     @property
     def description(self) -> str:
         return f"had an error that {self.tool} reported"
-
-    def is_shown_in(self, excerpt: str) -> bool:
-        return self.text.partition("\n")[0] in excerpt
 
 
 def sanitizer_environment(*, symbolize: bool) -> dict[str, str]:
@@ -132,7 +140,7 @@ def sanitizer_report(output: IO[bytes], tolerated: set[str]) -> Report | None:
     if not found:
         return None
     offset, sanitizer = min(found)
-    return Report(sanitizer, _report_text(output, offset))
+    return _read_report(sanitizer, output, offset)
 
 
 def valgrind_report(output: IO[bytes]) -> Report | None:
@@ -140,7 +148,16 @@ def valgrind_report(output: IO[bytes]) -> Report | None:
     offset = _search(output, _VALGRIND_HEADING)
     if offset is None:
         return None
-    return Report("valgrind", _report_text(output, offset))
+    return _read_report("valgrind", output, offset)
+
+
+def excerpt_with_report(output: IO[bytes], report: Report | None) -> str:
+    """Return an excerpt of a program's output that keeps the text of its report, if there is one."""
+    if report is None:
+        return output_excerpt(output)
+    before = output_excerpt(output, end=report.start)
+    after = output_excerpt(output, start=report.end)
+    return "\n".join(part for part in (before, report.text, after) if part)
 
 
 def _search(output: IO[bytes], pattern: re.Pattern[bytes]) -> int | None:
@@ -152,17 +169,26 @@ def _search(output: IO[bytes], pattern: re.Pattern[bytes]) -> int | None:
     return None
 
 
-def _report_text(output: IO[bytes], offset: int) -> str:
-    """Return the lines from the one that contains `offset` to the report's summary."""
-    start = max(0, offset - _MAX_HEADING_SIZE)
-    data = os.pread(output.fileno(), _MAX_REPORT_SIZE, start)
-    line_start = data.rfind(b"\n", 0, offset - start) + 1
+def _read_report(tool: str, output: IO[bytes], offset: int) -> Report:
+    """Read the lines from the one that contains `offset` to the report's summary."""
+    start = _line_start(output, offset)
+    end = start
     lines: list[str] = []
-    for line in printable_lines(data[line_start:].decode(errors="replace")):
-        if len(lines) == _MAX_REPORT_LINES:
+    for line in os.pread(output.fileno(), _MAX_REPORT_SIZE, start).splitlines(keepends=True):
+        if len(lines) >= _MAX_REPORT_LINES:
             lines.append("[...]")
             break
-        lines.append(line)
-        if line.startswith("SUMMARY: "):
+        end += len(line)
+        frame = _FRAME.search(line)
+        if frame is None or int(frame["depth"]) < _MAX_FRAMES:
+            lines += printable_lines(line.decode(errors="replace"))
+        elif int(frame["depth"]) == _MAX_FRAMES:
+            lines.append("    [...]")
+        if line.startswith(b"SUMMARY: "):
             break
-    return "\n".join(lines)
+    return Report(tool, "\n".join(lines), start, end)
+
+
+def _line_start(output: IO[bytes], offset: int) -> int:
+    earliest = max(0, offset - _MAX_HEADING_SIZE)
+    return earliest + os.pread(output.fileno(), offset - earliest, earliest).rfind(b"\n") + 1

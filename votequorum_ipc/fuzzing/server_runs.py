@@ -22,14 +22,7 @@ from .attacker import SERVED, Attacker, attack_with, wait_until_ready
 from .command import STOP_TIMEOUT, Command, started_server
 from .descendants import find_workers, wait_for_workers, wait_until_idle
 from .leaks import find_leak, held_resources
-from .processes import (
-    describe_exit,
-    died_of_exception,
-    environment_of,
-    output_excerpt,
-    output_text,
-    wait_for_exit,
-)
+from .processes import describe_exit, died_of_exception, environment_of, output_text, wait_for_exit
 from .runs import Run
 from .sanitizers import (
     LEAK_SANITIZER,
@@ -37,6 +30,7 @@ from .sanitizers import (
     THREAD_SANITIZER,
     THREAD_SANITIZER_STATUS,
     Report,
+    excerpt_with_report,
     sanitizer_environment,
     sanitizer_report,
     tolerated_sanitizers,
@@ -197,12 +191,10 @@ class _Server:
 
     def failure(self, description: str, *, kind: str | None = None) -> Failure:
         """Describe a failure that isn't known from a report. There may be a report too."""
-        excerpt = output_excerpt(self._output)
         report = self._report()
+        excerpt = excerpt_with_report(self._output, report)
         if report is None:
             return Failure(description, kind or description, excerpt)
-        if not report.is_shown_in(excerpt):
-            excerpt = report.text
         # Timing decides whether we notice a crash or its report first, so both must be of the same kind.
         return Failure(description, report.tool, excerpt)
 
