@@ -198,6 +198,65 @@ def test_attack_sends_the_first_request(server, refusals):
     assert "SIGABRT" in report_of(["env", f"REFUSALS={refusals}", *server("first-request")])
 
 
+POP = SLOW
+PUSH = TRIGGER
+
+
+@pytest.mark.parametrize("probe", [None, GETINFO.data], ids=["default", "custom"])
+@pytest.mark.parametrize("bug", ["crash", "undefined", "double-free"])
+def test_queue_fails_only_if_steps_overflow_it(server, bug, probe):
+    """The pop's -EAGAIN looks like the response of a server that is starting."""
+    command = ["env", "QUEUE=2", *server(bug)]
+    check_server(command, ADDRESS, (CONNECT, POP, PUSH, PUSH), probe=probe)
+    assert " times" not in report_of(command, (CONNECT, POP, PUSH, PUSH, PUSH), probe=probe)
+
+
+@pytest.mark.slow
+def test_queue_shrinks_to_reproducible_steps(server):
+    command = ["env", "QUEUE=4", *server("crash")]
+    failing = []
+
+    @settings(few, max_examples=10)
+    @given(st.integers(0, 9))
+    def check(pushes):
+        steps = (CONNECT, POP) + pushes * (PUSH,)
+        try:
+            check_server(command, ADDRESS, steps)
+        except ProgramFailed:
+            failing[:] = steps
+            raise
+
+    with pytest.raises(ProgramFailed):
+        check()
+    with serving(command, ADDRESS):
+        assert attack(ADDRESS, failing, patience=DEADLINE) != "served"
+
+
+@pytest.mark.extended
+@pytest.mark.slow
+def test_leak_that_needs_repeated_steps_passes(server):
+    command = ["env", "QUEUE=1", *server("file-leak")]
+    check_server(command, ADDRESS, (CONNECT, POP, PUSH), check_leaks=True, timeout=1)
+
+
+def test_bug_in_deferred_first_request_fails(server):
+    """The failure only shows at shutdown, and a probe before the steps would prevent it."""
+    assert "double-free" in report_of(["env", "QUEUE=2", *server("first-pop")], (CONNECT, POP))
+
+
+def test_unconfirmed_failure_mentions_repeat(server, tmp_path):
+    """The server can't be started again."""
+    command = ["sh", "-c", f'mkdir {tmp_path / "lock"} && exec env QUEUE=1 "$@"', "sh", *server("crash")]
+    assert "SIGABRT after the steps were sent 2 times" in report_of(command, (CONNECT, POP, PUSH))
+
+
+def test_crash_in_leak_check_mentions_repeat(server):
+    command = ["env", "QUEUE=1", "LOG=1", *server("crash")]
+    check_server(command, ADDRESS, (CONNECT, PUSH))
+    report = report_of(command, (CONNECT, PUSH), check_leaks=True)
+    assert "SIGABRT after the steps were sent 2 times" in report
+
+
 @pytest.mark.parametrize("variable", ["REFUSALS", "DEFERRALS"])
 def test_server_that_is_never_ready_fails(server, variable):
     assert "was not served" in report_of(["env", f"{variable}=999999", *server()], timeout=0.05)

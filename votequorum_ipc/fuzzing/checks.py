@@ -86,7 +86,9 @@ def check_server(
 
     A server that is starting may refuse connections with EAGAIN, or respond with TRY_AGAIN or `-EAGAIN`, for
     up to `timeout`. We retry the first connection. After such a response, we wait until the probe gets a
-    different one, and repeat the steps once.
+    different one, and repeat the steps once. A failure after this repeat only counts if the steps also fail
+    when they are sent once to a new server. If that server doesn't start, or if a failure follows the repeat
+    of `check_leaks`, the report says how often the steps were sent.
 
     The check also fails if the server's output contains a sanitizer's report, from any thread or child
     process. To accept a sanitizer's reports, set `halt_on_error=0` in its variable, such as `UBSAN_OPTIONS`.
@@ -96,6 +98,7 @@ def check_server(
         address: The server's address. Any "{service}" in it is replaced with the service name.
         steps: A case from `strategies.attacks`.
         probe: The request that a well-behaved client sends to check that the server works; see `attack`.
+            If a ready server responds to it with TRY_AGAIN, a test's first case is delayed by `timeout`.
         timeout: How many seconds to wait for the server before treating it as hung.
         check_leaks: Also check that the server releases its file descriptors and shared memory within
             `timeout` after its clients have gone. Resources that it acquires only once don't count: if it

@@ -3,6 +3,10 @@
 Anything that goes wrong before we send SIGTERM is a failure. Later, the attack may not be to blame: with the
 signal handler of libqb's example, ThreadSanitizer reports an error at every shutdown. So we compare a failed
 shutdown with a *baseline*, a run in which only well-behaved clients connect.
+
+We repeat steps that a server has deferred, because it may have been starting. But a ready server can defer a
+request too, as an empty queue does, and has then executed the steps twice. So we confirm a failure that
+follows such a repeat by sending the steps once to a new server.
 """
 
 from __future__ import annotations
@@ -18,7 +22,7 @@ from typing import IO, Final
 
 from .._process.procfs import listed_descendants
 from ..strategies.steps import HONEST_SIZE, Connect, Step
-from .attacker import SERVED, Attacker, attack_with, wait_until_ready
+from .attacker import SERVED
 from .command import STOP_TIMEOUT, Command, started_server
 from .descendants import find_workers, wait_for_workers, wait_until_idle
 from .leaks import find_leak, held_resources
@@ -36,6 +40,7 @@ from .sanitizers import (
     tolerated_sanitizers,
     valgrind_report,
 )
+from .sending import Sender, Timing
 
 _EXIT_TIMEOUT: Final = 1.0
 """Seconds to wait for the exit status of a server that has stopped responding."""
@@ -67,6 +72,8 @@ class Failure:
     stage: Stage = Stage.SERVING
     is_only_status: bool = False
     """True if the only sign is an unusual exit status, which may be this server's response to SIGTERM."""
+    needs_confirmation: bool = False
+    """True if the failure may only be due to the repeat of deferred steps."""
 
 
 @dataclass
@@ -85,8 +92,22 @@ class ServerCheck:
     def run(self, steps: Sequence[Step], run: Run) -> Failure | None:
         """Run the steps against a new server. Return None if it has passed."""
         __tracebackhide__ = True
+        failure = self._run_and_compare(steps, run, Timing.AGAIN_IF_DEFERRED)
+        if failure is None or not failure.needs_confirmation:
+            return failure
+        try:
+            confirmed = self._run_and_compare(steps, run, Timing.WHEN_READY)
+            # The probe hides a bug in the server's first request.
+            return confirmed or self._run_and_compare(steps, run, Timing.IMMEDIATELY)
+        except (RuntimeError, TimeoutError):
+            # For example, the crash has left a lock file behind.
+            return failure
+
+    def _run_and_compare(self, steps: Sequence[Step], run: Run, timing: Timing) -> Failure | None:
+        """Run the steps against a new server, and ignore a failed shutdown that the baseline has too."""
+        __tracebackhide__ = True
         services = sorted({step.service for step in steps if isinstance(step, Connect)})
-        failure = self._run_once(services, steps, run, check_leaks=self.check_leaks)
+        failure = self._run_once(services, steps, run, timing, check_leaks=self.check_leaks)
         key = ("baseline", repr(self.command))
         if failure is None:
             if run.memory.get(key) is not None:
@@ -117,63 +138,46 @@ class ServerCheck:
         # Without symbols, a sanitizer would report errors that the user has suppressed.
         baseline_run = Run(self.timeout, is_reported=True, memory=run.memory, grace=run.grace)
         try:
-            return self._run_once(services, connects[:1], baseline_run, check_leaks=False)
+            return self._run_once(services, connects[:1], baseline_run, Timing.IMMEDIATELY, check_leaks=False)
         except (RuntimeError, TimeoutError) as error:
             # For example, the first run has left a lock file behind.
             return Failure(str(error), "no baseline", "")
 
     def _run_once(
-        self, services: list[str], steps: Sequence[Step], run: Run, *, check_leaks: bool
+        self, services: list[str], steps: Sequence[Step], run: Run, timing: Timing, *, check_leaks: bool
     ) -> Failure | None:
         __tracebackhide__ = True
         environment = sanitizer_environment(symbolize=run.is_reported)
+        key = ("probe is always deferred", repr(self.command))
+        sender = Sender(self.address, steps, self.probe, timing, self.timeout, run, key)
         with started_server(self.command, self.address, services or None, environment) as (process, output):
             server = _Server(self.command, process, output, run)
             before = held_resources(process.pid) if check_leaks else None
-            verdict = self._attack(steps, run)
+            verdict = sender.attack()
             if verdict == SERVED and before is not None:
 
                 def repeat() -> bool:
                     nonlocal verdict
-                    verdict = self._attack(steps, run)
+                    verdict = sender.attack()
                     return verdict == SERVED
 
                 if leak := find_leak(process.pid, before, repeat, run.timeout):
                     run.timed_out = True
                     amounts = ", ".join(f"{count} x {kind}" for kind, count in sorted(leak.items()))
-                    return server.failure(f"leaks with each attack: {amounts}", kind=", ".join(sorted(leak)))
-            if verdict != SERVED:
-                return server.diagnose(verdict)
-            failure = server.inspect()
+                    leaking = server.failure(
+                        f"leaks with each attack: {amounts}", kind=", ".join(sorted(leak))
+                    )
+                    return replace(leaking, needs_confirmation=sender.has_repeated_deferred_steps)
+            failure = server.inspect() if verdict == SERVED else server.diagnose(verdict)
             if failure is None and self.check_shutdown:
-                return server.stop()
+                failure = server.stop()
+
+        if failure is None or sender.count <= 1:
             return failure
-
-    def _attack(self, steps: Sequence[Step], run: Run) -> str:
-        """Like `attack`, but make sure that the steps have reached a server that is ready."""
-        __tracebackhide__ = True
-        # A correct server may refuse an unusual buffer size.
-        must_connect = any(isinstance(step, Connect) and step.max_msg_size == HONEST_SIZE for step in steps)
-        attacker = Attacker(self.address, step_timeout=run.timeout, start_timeout=self.timeout)
-        verdict = attack_with(attacker, self.address, steps, run.timeout, self.probe)
-        # Any response to the user's probe counts as success. If it is always TRY_AGAIN, only one case waits.
-        key = ("probe is always deferred", repr(self.command))
-        if verdict.is_premature and key not in run.memory:
-            verdict = wait_until_ready(self.address, steps, run.timeout, self.probe)
-            if verdict.text != SERVED:
-                return verdict.text
-            if verdict.is_premature:
-                run.memory[key] = True
-        elif verdict.text != SERVED or attacker.connection_count or not must_connect:
-            return verdict.text
-
-        # The server has served the well-behaved client, so it is ready now.
-        attacker = Attacker(self.address, step_timeout=run.timeout)
-        verdict = attack_with(attacker, self.address, steps, run.timeout, self.probe)
-        if verdict.text != SERVED or attacker.connection_count or not must_connect:
-            return verdict.text
-        raise RuntimeError(
-            f"the server at {self.address} refused every connection of the attack, so nothing was tested"
+        return replace(
+            failure,
+            description=f"{failure.description} after the steps were sent {sender.count} times",
+            needs_confirmation=sender.has_repeated_deferred_steps,
         )
 
 

@@ -6,7 +6,8 @@
  *
  * In the environment, REFUSALS and DEFERRALS are the numbers of connections and requests that it rejects while it
  * starts. DEFERRAL replaces the error code TRY_AGAIN, and SOCKET selects the socket transport. With BLOCKS, the
- * worker blocks before each job.
+ * worker blocks before each job. With QUEUE, setvotes responds with -EAGAIN, like a pop from an empty queue, and
+ * setexpected only triggers the bug after that many calls. With LOG, the first request opens a file.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -37,7 +38,7 @@ static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static atomic_int has_counted;
 static volatile int counter, size = 8, large = 0x7fffffff;
 static char *volatile cache;
-static int was_triggered, has_served, refusals, deferrals, clients;
+static int was_triggered, has_served, refusals, deferrals, clients, queued;
 
 static int setting(const char *name, int fallback) {
     return getenv(name) ? atoi(getenv(name)) : fallback;
@@ -131,7 +132,10 @@ static int32_t serve(qb_ipcs_connection_t *client, void *data, size_t length) {
     response[0] = id == GETINFO;
     if (id != GETINFO) response[2] = sizeof(struct qb_ipc_response_header);
     if (deferrals++ < setting("DEFERRALS", 0)) response[4] = setting("DEFERRAL", 6);
-    else if (id == SETEXPECTED) trigger();
+    else if (id == SETEXPECTED && ++queued > setting("QUEUE", 0)) trigger();
+    else if (id == SETVOTES && getenv("QUEUE")) response[4] = -EAGAIN;
+    if (id == SETVOTES && IS(bug, "first-pop") && !has_served) free(cache);
+    if (getenv("LOG") && !has_served) open("/dev/null", O_WRONLY);
     has_served = 1;
     if (id == SETVOTES && IS(bug, "hang")) sleep(1); /* Slow, but not hung. */
     qb_ipcs_response_send(client, response, response[2]);
