@@ -21,7 +21,7 @@ from hypothesis import strategies as st
 from ..addresses import KNOWN_SERVICES
 from ..wire import Kind, Layout, ServiceMessages
 from ..wire.setup import CONNECTION_REQUEST
-from .combinators import RARELY, independent, shrinkable_lists, weighted
+from .combinators import RARELY, independent, named, shrinkable_lists, weighted
 from .intact import CONNECTION_NUMBERS, intact_steps
 from .messages import AlmostValid, Frame, arbitrary, layout_indexes, layouts, one_layout, with_mutation
 from .messages import describe as describe
@@ -283,9 +283,8 @@ def _handshakes(services: list[str]) -> st.SearchStrategy[Handshake]:
     requests = st.integers(0, HONEST_SIZE).map(
         lambda size: Frame("setup", str(CONNECTION_REQUEST), {"max_msg_size": size})
     )
-    data = (
-        st.one_of(with_mutation(requests), requests, arbitrary(64)).map(bytes).filter(_requests_small_buffers)
-    )
+    messages = st.one_of(with_mutation(requests), requests, arbitrary(64))
+    data = named("handshake", messages.map(bytes)).filter(_requests_small_buffers)
     return st.builds(Handshake, st.sampled_from(services), data, st.booleans())
 
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import hashlib
 import itertools
 from collections.abc import Mapping
-from typing import Any, Final, TypeVar
+from dataclasses import dataclass
+from typing import Any, Final, Generic, TypeVar
 
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
@@ -14,9 +15,32 @@ T = TypeVar("T")
 
 RARELY: Final = st.sampled_from([False, False, False, True])
 
-_NONCES: Final = st.binary(min_size=8, max_size=8)
+# `deferred` keeps the address out of a filter's repr. Unlike `named`, it adds no span for hypothesis to copy.
+_NONCES: Final = st.deferred(lambda: st.binary(min_size=8, max_size=8))
 _SALTS: Final = st.sampled_from(range(1024))
 _CASE_COUNTERS: Final = st.shared(st.builds(itertools.count))
+
+
+@dataclass
+class Unprinted(Generic[T]):
+    """An argument that the repr of a composite strategy leaves out.
+
+    hypothesis prints every nested strategy, which can add up to megabytes, and warns above 30 kB.
+    """
+
+    value: T
+
+    def _repr_pretty_(self, printer: Any, cycle: bool) -> None:
+        printer.text("...")
+
+
+def named(name: str, strategy: st.SearchStrategy[T]) -> st.SearchStrategy[T]:
+    """Return an equivalent strategy whose repr is short and only depends on `name`.
+
+    Use this before `filter`. hypothesis's statistics have a line for each distinct repr of a filter, which
+    would otherwise include the strategy's address.
+    """
+    return st.just(name).flatmap(lambda _: strategy)
 
 
 def weighted(*choices: tuple[int, st.SearchStrategy[T]]) -> st.SearchStrategy[T]:
@@ -27,12 +51,14 @@ def weighted(*choices: tuple[int, st.SearchStrategy[T]]) -> st.SearchStrategy[T]
     indexes = []
     for index, (weight, _) in enumerate(choices):
         indexes += [index] * weight
-    return _chosen(st.sampled_from(indexes), [strategy for _, strategy in choices])
+    return _chosen(st.sampled_from(indexes), Unprinted([strategy for _, strategy in choices]))
 
 
 @st.composite
-def _chosen(draw: st.DrawFn, indexes: st.SearchStrategy[int], strategies: list[st.SearchStrategy[T]]) -> T:
-    return draw(strategies[draw(indexes)])
+def _chosen(
+    draw: st.DrawFn, indexes: st.SearchStrategy[int], strategies: Unprinted[list[st.SearchStrategy[T]]]
+) -> T:
+    return draw(strategies.value[draw(indexes)])
 
 
 def stable_choice(draw: st.DrawFn, weights: Mapping[str, int]) -> str:
@@ -75,7 +101,7 @@ def _attempts(draw: st.DrawFn) -> int:
     return next(draw(_CASE_COUNTERS))
 
 
-_EMPTY_DISCARD: Final = _attempts().filter(bool)
+_EMPTY_DISCARD: Final = st.deferred(lambda: _attempts()).filter(bool)
 """Discards a case's first attempt. The predicate must be stateless, because the shrinker calls it too."""
 
 
@@ -91,8 +117,7 @@ def without_copies(draw: st.DrawFn, cases: st.SearchStrategy[T]) -> T:
     return draw(cases)
 
 
-@st.composite
-def independent(draw: st.DrawFn, cases: st.SearchStrategy[T], *, reject_repeats: bool = False) -> T:
+def independent(cases: st.SearchStrategy[T], *, reject_repeats: bool = False) -> st.SearchStrategy[T]:
     """Generate each case from scratch, and at full size from the start.
 
     Two habits of hypothesis pay off for cheap tests, but would waste most of the processes that we start:
@@ -107,6 +132,11 @@ def independent(draw: st.DrawFn, cases: st.SearchStrategy[T], *, reject_repeats:
 
     If a release of hypothesis has other habits, it only takes longer to find a bug.
     """
+    return _independent(Unprinted(cases), reject_repeats)
+
+
+@st.composite
+def _independent(draw: st.DrawFn, cases: Unprinted[st.SearchStrategy[T]], reject_repeats: bool) -> T:
     # The health check times the first cases, and could fail if they had their full size.
     skips_warm_up = HealthCheck.too_slow in settings().suppress_health_check
     nonces: list[bytes] = []
@@ -118,6 +148,5 @@ def independent(draw: st.DrawFn, cases: st.SearchStrategy[T], *, reject_repeats:
 
     draw(_NONCES.filter(accept))
     if reject_repeats and any(nonces[0]) and nonces[0] == nonces[1]:
-        # After a failed `assume`, hypothesis computes the strategy's repr, and warns if that is large.
         draw(st.nothing())
-    return draw(cases)
+    return draw(cases.value)

@@ -32,7 +32,7 @@ from .actions import Reply as Reply
 from .actions import Say as Say
 from .actions import SendEvent as SendEvent
 from .c_libraries import trusts_lengths
-from .combinators import as_tuples, independent, weighted
+from .combinators import as_tuples, independent, named, weighted
 from .faults import fault_lists
 from .messages import AlmostValid, Frame, arbitrary, frames_among, frames_of, layouts, with_mutation
 from .mutations import Lie
@@ -231,10 +231,10 @@ def _intact_actions(
     )
     choices: list[tuple[int, st.SearchStrategy[Action]]] = [(1, acts)]
     if responses is not None:
-        mutated = with_mutation(responses).filter(_keeps_length)
+        mutated = named("response", with_mutation(responses)).filter(_keeps_length)
         choices.append((2, st.builds(Reply, weighted((1, responses), (2, mutated)))))
     if events is not None:
-        mutated = with_mutation(events).filter(_keeps_length)
+        mutated = named("event", with_mutation(events)).filter(_keeps_length)
         choices.append((2, st.builds(SendEvent, weighted((1, events), (2, mutated)))))
     return weighted(*choices)
 

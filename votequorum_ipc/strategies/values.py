@@ -32,7 +32,7 @@ from ..wire.fields import (
 )
 from .boundaries import integers_between, lengths
 from .canonical import DecodedList, as_decoded, canonical_names, with_implied_flags
-from .combinators import RARELY
+from .combinators import RARELY, Unprinted, named
 from .combinators import weighted as weighted
 from .constructs import (
     CACHE_SIZE,
@@ -297,7 +297,7 @@ def _enumerations(field: c.Construct) -> st.SearchStrategy[Any] | None:
         case c.Enum() | c.Mapping():
             return st.sampled_from(canonical_names(field))
         case c.FlagsEnum():
-            flags = _dictionaries(dict.fromkeys(field.flags, st.booleans()), None)
+            flags = _dictionaries(Unprinted(dict.fromkeys(field.flags, st.booleans())), None)
             return flags.map(lambda drawn: with_implied_flags(field, drawn))
     if field is c.Flag:
         return st.booleans()
@@ -348,10 +348,10 @@ def _containers(field: c.Construct, path: str, max_items: int) -> st.SearchStrat
 
 
 def _nested_structs(field: c.Struct, path: str, max_items: int) -> st.SearchStrategy[dict[str, Any]]:
-    named = {member.name: member for member in field.subcons if member.name}
-    structs = _members(field, named, {}, path, max_items)
+    members = {member.name: member for member in field.subcons if member.name}
+    structs = _members(field, members, {}, path, max_items)
     # `decode` only returns a tuple for a `ListOf` at the top level of a message.
-    lists = [name for name, member in named.items() if isinstance(unnamed(member), ListOf)]
+    lists = [name for name, member in members.items() if isinstance(unnamed(member), ListOf)]
     if lists:
         return structs.map(lambda values: values | {name: DecodedList(values[name]) for name in lists})
     return structs
@@ -359,7 +359,7 @@ def _nested_structs(field: c.Struct, path: str, max_items: int) -> st.SearchStra
 
 def _sequences(field: c.Sequence, path: str, max_items: int) -> st.SearchStrategy[Any]:
     items = [st.none() if is_derived(item) else _values(item, path, max_items) for item in field.subcons]
-    sequences = st.tuples(*items).map(list)
+    sequences = named("sequence", st.tuples(*items)).map(list)
     if any(map(is_derived, field.subcons)):
         return sequences.map(lambda values: as_decoded(field, values))
     return sequences
@@ -369,7 +369,8 @@ def _wrappers(field: c.Construct, path: str, max_items: int) -> st.SearchStrateg
     if isinstance(field, c.ExprAdapter):
         return _adapted(field, _values(field.subcon, path, max_items))
     if isinstance(field, c.Prefixed | c.Padded):
-        values = _values(field.subcon, path, min(max_items, _capacity(field))).filter(_fits(field))
+        contents = _values(field.subcon, path, min(max_items, _capacity(field)))
+        values = named("field", contents).filter(_fits(field))
     elif isinstance(field, TRANSPARENT):
         values = _values(field.subcon, path, max_items)
     else:
@@ -390,7 +391,7 @@ def _members(
     others = {name: field for name, field in fields.items() if name not in chosen}
     strategies = _member_strategies(struct, others, path, max_items) | dict(chosen)
     in_order = {name: strategies[name] for name in fields if name in strategies}
-    return _dictionaries(in_order | strategies, struct)
+    return _dictionaries(Unprinted(in_order | strategies), struct)
 
 
 def _member_strategies(
@@ -456,10 +457,10 @@ def _fits(field: c.Construct) -> Callable[[Any], bool]:
 
 @st.composite
 def _dictionaries(
-    draw: st.DrawFn, strategies: Mapping[str, st.SearchStrategy[Any]], struct: c.Struct | None
+    draw: st.DrawFn, strategies: Unprinted[Mapping[str, st.SearchStrategy[Any]]], struct: c.Struct | None
 ) -> dict[str, Any]:
     # `fixed_dictionaries` also varies the order of the keys, which would only produce duplicate messages.
-    values = {name: draw(strategy) for name, strategy in strategies.items()}
+    values = {name: draw(strategy) for name, strategy in strategies.value.items()}
     if struct is None:
         return values
     return with_matching_counts(struct, values)
