@@ -4,9 +4,14 @@ import statistics
 
 import construct as c
 import pytest
+from hypothesis import strategies as st
 
 from tests.strategies.sampling import counterexample
 from votequorum_ipc.strategies import AlmostValid, Lie, almost_valid, frames, valid
+from votequorum_ipc.strategies.conforming_values import values_to_set
+from votequorum_ipc.strategies.faults import _similar_names
+from votequorum_ipc.strategies.intact import _bursts
+from votequorum_ipc.types import ValueType
 from votequorum_ipc.wire import ServiceMessages
 from votequorum_ipc.wire.fields import CharArray
 
@@ -102,3 +107,34 @@ def test_any_input_shrinks():
         return is_length and 184 <= case.value < len(bytes(case.frame))
 
     assert usual_size(frames(**PAYLOAD), is_cut) == 1
+
+
+def shrunk_from(strategy, starts, fails):
+    """Return the counterexample if the first failure is a case for which `starts` is true."""
+    failures = []
+
+    def fails_after_start(case):
+        if fails(case) and (failures or starts(case)):
+            failures.append(case)
+            return True
+        return False
+
+    return counterexample(strategy, fails_after_start, 0)
+
+
+def test_long_burst_shrinks():
+    bursts = _bursts([st.none()], st.just(0))
+    assert shrunk_from(bursts, lambda burst: burst.count >= 65, lambda burst: burst.count > 16).count == 17
+
+
+def test_changed_name_shrinks_to_first():
+    names = _similar_names(st.sampled_from(["node.0", "quorum"]), 255)
+    name = shrunk_from(names, lambda name: name.startswith("quorum"), lambda name: len(name) > 20)
+    assert name.startswith("node.0")
+
+
+def test_binary_value_shrinks_to_string():
+    value_type, _ = shrunk_from(
+        values_to_set(), lambda pair: pair[0] == ValueType.BINARY, lambda pair: len(pair[1]) > 20
+    )
+    assert value_type == ValueType.STRING

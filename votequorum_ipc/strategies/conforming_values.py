@@ -169,7 +169,7 @@ _VALUES: Final = weighted(*[(1 if each in NUMBERS else 4, _values_of_type(each))
 def values_to_set(draw: st.DrawFn) -> tuple[int, bytes]:
     """Generate a type and a value. A string may lack its NUL."""
     value_type, value = draw(_VALUES)
-    if value_type == ValueType.STRING and draw(st.booleans()):
+    if draw(st.booleans()) and value_type == ValueType.STRING:
         return value_type, value[:-1]
     return value_type, value
 

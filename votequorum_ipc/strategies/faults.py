@@ -272,7 +272,7 @@ def _variations(field: c.Construct, originals: list[Any]) -> st.SearchStrategy[A
 def _similar_names(draw: st.DrawFn, originals: st.SearchStrategy[str], max_length: int) -> str:
     """Replace the number in a name such as "nodelist.node.0.name", or truncate or extend the name."""
     name = draw(originals).encode("ascii", "replace").decode()
-    if re.search(r"\d", name) and draw(st.booleans()):
+    if draw(st.booleans()) and re.search(r"\d", name):
         number = draw(integers_between(-(2**31), 2**32 - 1))
         return re.sub(r"\d+", str(number), name, count=1)[:max_length]
     length = draw(lengths(max_length))

@@ -85,7 +85,8 @@ def _bursts(
     count = draw(_burst_sizes)
     if count == 1:
         return burst
-    reconnects = count <= _MAX_CLIENTS and draw(RARELY)
+    # Draw for every count. hypothesis doesn't shrink to a value that takes more draws.
+    reconnects = draw(RARELY) and count <= _MAX_CLIENTS
     return replace(burst, count=count, varied=draw(_field_positions), reconnects=reconnects)
 
 
