@@ -12,6 +12,9 @@ from votequorum_ipc import Exist, Votequorum
 from votequorum_ipc.cmap import TrackType
 from votequorum_ipc.testing import simulated_cluster
 from votequorum_ipc.types import (
+    CpgAddress,
+    CpgConfchg,
+    CpgReason,
     InfoFlags,
     NodeState,
     OpenFlag,
@@ -72,3 +75,10 @@ def test_unknown_enum_values_are_picklable(value: NodeState | OpenFlag) -> None:
 def test_enum_is_pickled_as_its_number() -> None:
     """A `NodeState` is pickled by value, because an unknown value has no member name."""
     assert NodeState(99).__reduce_ex__(4) == (NodeState, (99,))
+
+
+def test_equal_confchg_events_have_equal_hashes() -> None:
+    member = CpgAddress(1, 100)
+    joined = CpgConfchg("group", (member,), {member: CpgReason.JOIN}, {})
+    merged = CpgConfchg("group", (member,), {member: CpgReason.NODEUP}, {})
+    assert len({joined, copy.deepcopy(joined), merged}) == 2

@@ -5,13 +5,14 @@ We also break votequorum's rules on purpose, and verify that the report changes.
 
 from __future__ import annotations
 
+import copy
 import math
 from collections.abc import Callable
 from typing import Any
 
 import pytest
 
-from votequorum_ipc.check import Bounds, DeviceKind, Reachability, Report, Verdict, check
+from votequorum_ipc.check import Bounds, DeviceKind, Reachability, Report, Situation, Verdict, check
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig, NodeConfig, TieBreaker, multicasts, votes
 
 LOWEST = TieBreaker.LOWEST
@@ -35,6 +36,12 @@ def test_default_three_node_config_is_safe() -> None:
     report = check(ClusterConfig.of(3))
     assert report.exit_code == 0
     assert {one.outcome for one in report.verdicts if one.is_bad} == {Reachability.CANNOT_HAPPEN}
+
+
+def test_report_and_situation_are_hashable() -> None:
+    report = check(ClusterConfig.of(1))
+    situation = Situation(report.config, report.rules, (), (1,), timers_run=False, device_works=False)
+    assert len({report, copy.copy(report), situation, copy.deepcopy(situation)}) == 2
 
 
 def test_two_node_option_allows_split_brain() -> None:

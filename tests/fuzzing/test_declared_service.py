@@ -233,6 +233,18 @@ def test_fuzzer_uses_user_supplied_field_values():
     assert first(attacks(services=[store], damage=False), lambda steps: expected in sent(steps))
 
 
+def test_field_with_known_values_can_be_overwritten():
+    store = wire.ServiceMessages("store")
+    store.request("open", 1, "handle" / c.Int32un)
+    store.response("open", 1, "handle" / c.Int32un)
+    store.fuzz_hints = wire.FuzzHints(known_values={"handle": [7]})
+
+    def reuses_handle(steps):
+        return any(isinstance(step, Send) and step.reuse == ("handle",) for step in steps)
+
+    assert first(attacks(services=[store], damage=False), reuses_handle)
+
+
 @pytest.mark.parametrize(
     ("hints", "message"),
     [
@@ -260,3 +272,8 @@ def test_shrinking_drops_irrelevant_requests(seed):
     shrinking = settings(fuzz_settings, database=None)
     steps = find(strategy, has_a_wrong_size, settings=shrinking, random=random.Random(seed))
     assert [type(step) for step in steps] == [Connect, Send]
+
+
+def test_hints_are_hashable():
+    first = wire.FuzzHints(exclude=[], known_values={"key": ["a"]})
+    assert first in {wire.FuzzHints(exclude=[], known_values={"key": ["a"]})}

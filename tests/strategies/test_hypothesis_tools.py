@@ -1,14 +1,16 @@
-"""Every public strategy works with hypothesis's own tools, which print it, count its events and hash its values."""
+"""hypothesis's own tools print a strategy, count its events and hash its values."""
 
 import functools
 
 import construct as c
 import pytest
+from hypothesis import strategies as st
 from hypothesis.statistics import collector
 
 from tests.strategies.sampling import sample
 from votequorum_ipc import strategies
 from votequorum_ipc.cluster import ClusterConfig
+from votequorum_ipc.strategies.cases import AlmostValid, Call, Emit, Fault, Frame, Lie
 from votequorum_ipc.types import PROCESSOR_COUNT_MAX
 from votequorum_ipc.wire import ServiceMessages
 
@@ -54,12 +56,40 @@ def sample_with_events(strategy):
 
 
 @pytest.mark.parametrize("create", list(public_strategies()))
-def test_repr_and_statistics_are_short(create):
+def test_strategy_suits_hypothesis_tools(create):
+    """Its repr and its statistics are short, and `unique=True` can hash its frozen values."""
     strategy = create()
     assert len(repr(strategy)) < MAX_REPR
 
-    _, events = sample_with_events(strategy)
+    cases, events = sample_with_events(strategy)
     assert len(events) <= 8
     for event in events:
         assert len(event) < 1000
         assert " at 0x" not in event, "each instance of this filter gets its own line"
+
+    for case in cases:
+        if not isinstance(case, dict | list):
+            assert case in {case}
+
+
+def test_frames_can_be_unique():
+    frames = strategies.valid(messages=["getinfo request"])
+    for first, second in sample(st.lists(frames, min_size=2, max_size=2, unique=True), 10):
+        assert first != second
+
+
+@pytest.mark.parametrize(
+    "create",
+    [
+        lambda fields: Frame("votequorum", "setvotes request", fields),
+        lambda fields: AlmostValid(Frame("votequorum", "setvotes request", fields), Lie.SIZE, "size", 0),
+        lambda fields: Call(0, "votequorum", "setvotes", fields),
+        lambda fields: Fault("votequorum", "getinfo response", fields),
+        lambda fields: Emit("notification event", fields),
+    ],
+    ids=["Frame", "AlmostValid", "Call", "Fault", "Emit"],
+)
+def test_equal_cases_have_equal_hashes(create):
+    cases = {create({"nodeid": 1, "votes": 2}), create({"votes": 2, "nodeid": True})}
+    assert len(cases) == 1
+    assert create({"nodeid": 1, "votes": 3}) not in cases

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from ..cluster import ClusterConfig, Rules
 from .descriptions import name_nodes
@@ -27,7 +27,7 @@ class Situation:
     """
 
     config: ClusterConfig
-    rules: Rules
+    rules: Rules = field(hash=False)
     partitions: tuple[Side, ...]
     down: tuple[int, ...]
     timers_run: bool

@@ -236,7 +236,7 @@ class Report:
     """
 
     config: ClusterConfig
-    rules: Rules
+    rules: Rules = field(hash=False)
     device: DeviceKind | None
     in_words: tuple[str, ...]
     ignored: tuple[str, ...]

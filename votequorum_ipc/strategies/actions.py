@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from .clusters import Happening
@@ -95,7 +95,7 @@ class Emit(Printed):
     """
 
     message: str
-    changes: Changes
+    changes: Changes = field(hash=False)
     count: int = 1
 
 
@@ -120,6 +120,6 @@ class Fault(Printed):
 
     service: str
     message: str
-    effect: Changes | Emit | Happening | Act | float
+    effect: Changes | Emit | Happening | Act | float = field(hash=False)
     skip: int = 0
     times: int | None = 1

@@ -50,7 +50,7 @@ class Call:
     connection: int
     service: str
     method: str
-    arguments: dict[str, Any] = field(default_factory=dict)
+    arguments: dict[str, Any] = field(default_factory=dict, hash=False)
 
 
 def calls(

@@ -8,7 +8,7 @@ shrunk counterexample shows what caused the failure:
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 import construct as c
@@ -47,7 +47,7 @@ class Frame(Printed):
 
     service: str
     message: str
-    fields: dict[str, Any]
+    fields: dict[str, Any] = field(hash=False)
     declaration: ServiceMessages | None = None
 
     def __post_init__(self) -> None:

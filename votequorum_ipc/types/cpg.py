@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from .nodes import RingId
@@ -74,8 +74,8 @@ class CpgConfchg:
 
     group: str
     members: tuple[CpgAddress, ...]
-    joined: Mapping[CpgAddress, CpgReason]
-    left: Mapping[CpgAddress, CpgReason]
+    joined: Mapping[CpgAddress, CpgReason] = field(hash=False)
+    left: Mapping[CpgAddress, CpgReason] = field(hash=False)
 
 
 @dataclass(frozen=True, slots=True)
