@@ -5,11 +5,12 @@ import re
 
 import pytest
 
-from harness.config import Config, Device, Node
+from harness.cluster import three_nodes
+from harness.config import SLOW_TOTEM, Config, Device, Node
 from harness.host import ROOT
-from harness.waiting import eventually
+from harness.waiting import DEADLINE, eventually
 from tests.cli.command import votequorum_ipc
-from tests.conftest import StartDaemon
+from tests.conftest import StartCluster, StartDaemon
 
 TEXT = (ROOT / "docs/troubleshooting.md").read_text()
 QUOTED = re.findall(r'^`\w+`: "([^"]+)"', TEXT, re.MULTILINE)
@@ -34,11 +35,15 @@ def test_quoted_error_messages_exist_in_source():
     assert [fragment for fragment in fragments if fragment not in strings] == []
 
 
+def section(heading: str) -> str:
+    _, _, rest = TEXT.partition(f"\n### {heading}\n")
+    text, _, _ = rest.partition("\n#")
+    return text
+
+
 def rescue_commands(heading: str) -> list[tuple[str, str]]:
     """Return the arguments and the output of each console example under a heading."""
-    _, _, rest = TEXT.partition(f"\n### {heading}\n")
-    section, _, _ = rest.partition("\n#")
-    commands = re.findall(r"^ *\$ votequorum-ipc (.*)\n *(.*\n)", section, re.MULTILINE)
+    commands = re.findall(r"^ *\$ votequorum-ipc (.*)\n *(.*\n)", section(heading), re.MULTILINE)
     assert commands, f"no commands under {heading!r}"
     return commands
 
@@ -68,3 +73,36 @@ def test_rescue_restores_quorum(
         for command, output in rescue_commands(heading):
             assert votequorum_ipc(daemon, *command.split()).stdout == output
     eventually(lambda: votequorum_ipc(daemon, "status").returncode == 0, otherwise="the node is quorate")
+
+
+@pytest.mark.slow
+def test_way_back_keeps_quorum(start_cluster: StartCluster) -> None:
+    """Follow the steps for three nodes without a device. corosync logs every change of a node's quorum."""
+    cluster = start_cluster(Config(nodes=three_nodes(), totem={**SLOW_TOTEM, "hold": 100}))
+    survivor, *missing = cluster
+    for node in missing:
+        node.stop()
+    cluster.wait_agreed()
+    assert votequorum_ipc(survivor, "status", "--timeout", str(DEADLINE)).returncode == 2
+    log_lengths = {node.nodeid: len(node.log_text()) for node in cluster}
+
+    for command, output in rescue_commands(NO_DEVICE):
+        assert votequorum_ipc(survivor, *command.split()).stdout == output
+    assert votequorum_ipc(survivor, "status", "--timeout", str(DEADLINE)).returncode == 0
+
+    for node in missing:
+        node.start()
+        node.wait_ready()
+        cluster.wait_agreed()
+
+    _, _, way_back = section(NO_DEVICE).partition("**Way back**")
+    (check,) = re.findall(r"`votequorum-ipc (.*?)`", way_back)
+    for node in cluster:
+        result = votequorum_ipc(node, *check.split(), "--timeout", str(DEADLINE))
+        assert result.stdout.startswith("QUORUM OK - quorate with 3 of 3 votes")
+        log = node.log_text()[log_lengths[node.nodeid] :]
+        _, has_quorum, since_quorum = log.partition("within the primary component")
+        assert has_quorum
+        assert "non-primary component" not in since_quorum
+        # A returning node must only become quorate together with the survivor.
+        assert re.findall(r"Members\[\d\]: (\d)", since_quorum)[0] == str(survivor.nodeid)
