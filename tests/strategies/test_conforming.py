@@ -166,7 +166,9 @@ def test_short_error_can_be_pasted_and_mutated():
         assert bytes(eval(pretty(case), vars(cases))) == bytes(case) != bytes(case.frame)
 
 
-def test_declared_messages_are_unaffected():
+def test_declared_messages_are_unaffected(monkeypatch):
+    # Otherwise, later tests would unpickle this event instead of the built-in one.
+    monkeypatch.setattr("votequorum_ipc.wire.layout._declared", {})
     service = wire.ServiceMessages("quorum")
     service.event("notification", 3, "quorate" / c.Int32un)
     assert sample(valid(services=service, conforming=True), 30) == sample(valid(services=service), 30)
