@@ -166,6 +166,18 @@ async def receive_batches(cpg: Any, count: int) -> None:
             return
 
 
+async def send_and_receive(cpg: Any, count: int, run: Callable[[Callable[[int], Any]], Any]) -> None:
+    """Send messages in batches, and receive each batch. `run` sends `TASKS` messages with its argument."""
+
+    async def send(count: int) -> None:
+        for _ in range(count):
+            await cpg.mcast(PAYLOAD)
+
+    for _ in range(count // TASKS):
+        await run(send)
+        await receive_batches(cpg, TASKS)
+
+
 async def serve_in_loop(run_tasks: Callable[[Callable[[int], Any], int], Any]) -> None:
     """Run the commands on standard input. `run_tasks` runs a function in `TASKS` concurrent tasks.
 
@@ -181,20 +193,12 @@ async def serve_in_loop(run_tasks: Callable[[Callable[[int], Any], int], Any]) -
             for _ in range(count):
                 await vq.getinfo()
 
-        async def mcast(count: int) -> None:
-            for _ in range(count):
-                await cpg.mcast(PAYLOAD)
-
         for line in sys.stdin:
             name, count = line.split()
             if name == "mcast":
-                for _ in range(int(count) // TASKS):
-                    await mcast(TASKS)
-                    await receive_batches(cpg, TASKS)
+                await send_and_receive(cpg, int(count), lambda send: send(TASKS))
             elif name == "mcast_tasks":
-                for _ in range(int(count) // TASKS):
-                    await run_tasks(mcast, 1)
-                    await receive_batches(cpg, TASKS)
+                await send_and_receive(cpg, int(count), lambda send: run_tasks(send, 1))
             elif name == "tasks":
                 await run_tasks(getinfo, int(count) // TASKS)
             elif name == "receive":
