@@ -18,7 +18,7 @@
 # make bench         measure the figures of docs/performance.md and update its generated tables
 # make pages         check the documentation with Sphinx, without writing the site
 # make man           build only the man pages; a wheel built afterwards includes them
-# make pictures      redraw the pictures in docs/monitoring.md
+# make pictures      redraw the pictures in docs/operations/monitoring.md
 #
 # Longer test runs:
 #
@@ -138,7 +138,7 @@ generate: $(VENV)/.installed
 	$(BIN)/python tools/sequences.py
 
 pictures: $(VENV)/.installed-bench deps
-	$(BIN)/python -m tools.live_picture docs/live.svg
+	$(BIN)/python -m tools.live_picture docs/operations/live.svg
 	$(BIN)/python -m tools.monitoring.pictures
 
 # Fails if a test fails, or if the total is below fail_under in pyproject.toml, but writes the report first.

@@ -82,7 +82,7 @@ PYTEST_ASYNCIO = (
 PYTEST_ANYIO = ("-p", "anyio.pytest_plugin")
 
 
-EXAMPLES = code_blocks((ROOT / "docs" / "simulator.md").read_text(), "python")
+EXAMPLES = code_blocks((ROOT / "docs" / "testing" / "simulator.md").read_text(), "python")
 
 
 @pytest.mark.extended

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Generate docs/live.svg, the screenshot of `monitor --live`. Run it with `make pictures`.
+"""Generate docs/operations/live.svg, the screenshot of `monitor --live`. Run it with `make pictures`.
 
 This runs the real application against the demo cluster. Only the clock is simulated, so that the screenshot
 covers several hours.
@@ -66,7 +66,7 @@ def main(argv: list[str]) -> None:
     os.environ["TZ"] = "UTC"
     time.tzset()
     with demo_cluster() as cluster:
-        Path(argv[1] if argv[1:] else "docs/live.svg").write_text(
+        Path(argv[1] if argv[1:] else "docs/operations/live.svg").write_text(
             asyncio.run(picture(cluster)), encoding="utf-8"
         )
 

@@ -22,14 +22,14 @@ DOCS: Final = Path(__file__).parent.parent
 PROGRAM: Final = "votequorum-ipc"
 
 _EXAMPLE_SECTIONS: Final = {
-    "check": ("checking.md", ""),
-    "exporter": ("monitoring.md", "Prometheus"),
-    "qdevice": ("quorum-devices.md", "Try it"),
-    "qdevice run": ("quorum-devices.md", "Try it"),
-    "qdevice status": ("quorum-devices.md", "Troubleshooting"),
-    "trace": ("tracing.md", ""),
-    "serve": ("cli.md", "serve"),
-    "demo": ("cli.md", "serve"),
+    "check": ("operations/checking.md", ""),
+    "exporter": ("operations/monitoring.md", "Prometheus"),
+    "qdevice": ("operations/quorum-devices.md", "Try it"),
+    "qdevice run": ("operations/quorum-devices.md", "Try it"),
+    "qdevice status": ("operations/quorum-devices.md", "Troubleshooting"),
+    "trace": ("protocol/tracing.md", ""),
+    "serve": ("operations/cli.md", "serve"),
+    "demo": ("operations/cli.md", "serve"),
 }
 """The document and heading with the examples for a subcommand. The default is its section in cli.md."""
 
@@ -178,13 +178,13 @@ def _links_to_manual(page: CommandPage) -> str:
     link = f"../{document}"
     if section:
         link += f"#{_slug(section.heading)}"
-    return f"[Examples of {page.title}]({link}), [all commands](../cli.md)\n"
+    return f"[Examples of {page.title}]({link}), [all commands](../operations/cli.md)\n"
 
 
 def _find_examples(page: CommandPage) -> tuple[str, _Section | None]:
     """Return the document with the examples for a subcommand, and their section if there is one."""
     name = " ".join(page.words)
-    document, heading = _EXAMPLE_SECTIONS.get(name, ("cli.md", name))
+    document, heading = _EXAMPLE_SECTIONS.get(name, ("operations/cli.md", name))
     return document, _find_section(document, heading)
 
 
@@ -200,9 +200,9 @@ def _find_section(document: str, words: str) -> _Section | None:
 
 
 def _exit_status_table() -> str:
-    text = (DOCS / "cli.md").read_text(encoding="utf-8")
+    text = (DOCS / "operations/cli.md").read_text(encoding="utf-8")
     table = re.search(r"^\| exit status \| meaning \|\n(?:\|.*\n)+", text, re.MULTILINE)
-    assert table, "the exit status table is missing from docs/cli.md"
+    assert table, "the exit status table is missing from docs/operations/cli.md"
     return table[0]
 
 

@@ -1,4 +1,4 @@
-/* A small libqb service with one bug, for docs/howto/fuzz-a-service.md. It listens at the abstract socket "shop". */
+/* A small libqb service with one bug, for docs/testing/fuzz-a-service.md. It listens at the abstract socket "shop". */
 #include <qb/qbipcs.h>
 #include <qb/qbloop.h>
 #include <string.h>

@@ -1,1 +1,4 @@
-"""Example vote callbacks for quorum devices. Each is a runnable program; see docs/quorum-devices.md."""
+"""Example vote callbacks for quorum devices.
+
+Each is a runnable program; see docs/operations/quorum-devices.md.
+"""

@@ -30,7 +30,7 @@ ROLES: Final = ("client", "server", "application", "parser")
 NO_BUG: Final = "none"
 
 DIRECTORY: Final = Path(__file__).parent
-_PAGE: Final = DIRECTORY.parents[1] / "docs" / "howto" / "fuzz-your-own.md"
+_PAGE: Final = DIRECTORY.parents[1] / "docs" / "testing" / "fuzz-your-own.md"
 
 
 @dataclass(frozen=True)

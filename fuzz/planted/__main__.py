@@ -1,6 +1,6 @@
 """`python -m fuzz.planted`: measure how reliably and how quickly fuzzing finds the planted bugs.
 
-This runs the recipes from docs/howto/fuzz-your-own.md and fuzz-cluster-faults.md. A C client always connects
+This runs the recipes from the guides in docs/testing/. A C client always connects
 to corosync's standard socket address, so run this in a new network namespace, as `make planted-bugs` does.
 """
 

@@ -439,7 +439,7 @@ STOPS_COROSYNC = "stopping corosync"
     ],
 )
 def test_plan_warns_about_cluster_stacks(old, new, risks):
-    page = "docs/cluster-stacks.md"
+    page = "docs/operations/cluster-stacks.md"
     warnings = [warning for warning in plan(old, new).warnings if page in warning]
     assert len(warnings) == bool(risks)
     assert re.findall(f"{ADDS_DEVICE}|{STOPS_COROSYNC}", "".join(warnings)) == risks

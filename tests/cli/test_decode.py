@@ -24,7 +24,7 @@ def headings(result):
 
 
 def test_documented_output_is_up_to_date():
-    page = (ROOT / "docs" / "howto" / "frames.md").read_text()
+    page = (ROOT / "docs" / "protocol" / "frames.md").read_text()
     [(command, output)] = console_examples(page)
     text, service = command.removeprefix("echo ").split(" | votequorum-ipc decode ")
     assert (decode(text, service).output, decode(text, service).exit_code) == (output, 0)
@@ -114,7 +114,7 @@ def test_renamed_server_is_decoded(server, words):
 def test_strace_recipe_decodes_quorumtool(socket_daemon, words):
     if shutil.which("strace") is None:
         skip_unavailable("strace is not installed")
-    page = (ROOT / "docs" / "howto" / "frames.md").read_text()
+    page = (ROOT / "docs" / "protocol" / "frames.md").read_text()
     recipe = re.search(r"^(strace .*) \| votequorum-ipc decode$", page, re.MULTILINE)[1]
     output = socket_daemon.run(["sh", "-c", recipe.replace("COMMAND", "corosync-quorumtool -s")]).stdout
 

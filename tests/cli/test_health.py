@@ -210,7 +210,7 @@ async def test_leftover_corosync_qdevice_name(name: str, has_quorum: bool) -> No
         result = await health(cluster)
     assert result.returncode == (1 if has_quorum else 2)
     assert ("votequorum-ipc qdevice unregister" in result.stdout) == (name == "Qdevice")
-    assert ("docs/cluster-stacks.md" in result.stdout) == (name == "Qdevice")
+    assert ("docs/operations/cluster-stacks.md" in result.stdout) == (name == "Qdevice")
 
 
 async def test_outdated_config_version_is_warning() -> None:

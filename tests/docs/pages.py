@@ -2,11 +2,16 @@
 
 from harness.host import ROOT
 
+DOCS = ROOT / "docs"
+
+_TESTED_ELSEWHERE = {"cmap-and-cfg.md", "simulator.md", "tracing.md"}
+_GUIDES = [page for folder in ("library", "protocol", "testing") for page in (DOCS / folder).glob("*.md")]
+
 PAGES = [
     ROOT / "README.md",
-    *(ROOT / "docs" / "tutorial").glob("*.md"),
-    *(ROOT / "docs" / "howto").glob("*.md"),
-    ROOT / "docs" / "performance.md",
-    ROOT / "docs" / "reference" / "c-api.md",
-    ROOT / "docs" / "reference" / "api" / "strategies.md",
+    *(DOCS / "tutorial").glob("*.md"),
+    *(page for page in _GUIDES if page.name not in _TESTED_ELSEWHERE),
+    DOCS / "performance.md",
+    DOCS / "reference" / "c-api.md",
+    DOCS / "reference" / "api" / "strategies.md",
 ]

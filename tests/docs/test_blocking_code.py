@@ -16,7 +16,7 @@ from tests.cli.command import ENVIRONMENT
 from votequorum_ipc import run_while_quorate
 from votequorum_ipc.testing import simulated_cluster_in_thread
 
-PAGE = (ROOT / "docs" / "howto" / "run-while-quorate.md").read_text()
+PAGE = (ROOT / "docs" / "library" / "run-while-quorate.md").read_text()
 [RECIPE] = [code for code in code_blocks(PAGE, "python") if "to_thread" in code]
 WITHOUT_TASK = "task = asyncio.get_running_loop().run_in_executor(None, job, stop)"
 

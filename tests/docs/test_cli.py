@@ -1,4 +1,4 @@
-"""Run each example in docs/cli.md against a sample cluster, and compare the output with the page."""
+"""Run each example in docs/operations/cli.md against a sample cluster, and compare the output."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ from votequorum_ipc.types import (
     VotesChanged,
 )
 
-TEXT = (ROOT / "docs" / "cli.md").read_text()
+TEXT = (ROOT / "docs" / "operations" / "cli.md").read_text()
 JSON = (ROOT / "docs" / "reference" / "json.md").read_text()
 BLOCKS = dict(console_examples(TEXT))
 
@@ -142,7 +142,7 @@ def test_cmap_get_output_matches_page(shm_daemon: Daemon) -> None:
     assert votequorum_ipc(shm_daemon, *words.split()).stdout == BLOCKS[f"votequorum-ipc {words}"]
 
 
-CMAP_AND_CFG = (ROOT / "docs" / "cmap-and-cfg.md").read_text()
+CMAP_AND_CFG = (ROOT / "docs" / "library" / "cmap-and-cfg.md").read_text()
 PROGRAMS = programs_with_output(CMAP_AND_CFG, output_label="")
 
 

@@ -1,4 +1,4 @@
-"""Check the units and the device sections in docs/cluster-stacks.md."""
+"""Check the units and the device sections in docs/operations/cluster-stacks.md."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 from votequorum_ipc.qdevice import QuorumDevice
 from votequorum_ipc.testing import simulated_cluster
 
-TEXT = (ROOT / "docs" / "cluster-stacks.md").read_text()
+TEXT = (ROOT / "docs" / "operations" / "cluster-stacks.md").read_text()
 STAND_IN, OWN_DEVICE = re.findall(r"^\[Unit\]\n.*?^WantedBy=.*?\n", TEXT, re.MULTILINE | re.DOTALL)
 SBD_SECTION, PROXMOX_SECTION = re.findall(
     r"^(?:two_node: 0\n)?device \{\n.*?^\}", TEXT, re.MULTILINE | re.DOTALL
@@ -49,7 +49,7 @@ def test_example_unit_is_ordered_like_ours() -> None:
 @pytest.mark.slow
 def test_example_unit_withdraws_vote_on_stop(start_daemon, tmp_path: Path) -> None:
     """systemd counts death by SIGINT as a clean exit, but not an exit status of 1 or 130."""
-    guide = (ROOT / "docs" / "quorum-devices.md").read_text()
+    guide = (ROOT / "docs" / "operations" / "quorum-devices.md").read_text()
     program = code_blocks(guide, "python")[0]
     [kill_signal] = re.findall(r"^KillSignal=(.*)", OWN_DEVICE, re.MULTILINE)
     directory = tmp_path / "lease"

@@ -58,7 +58,7 @@ def test_svg_is_well_formed(path: Path) -> None:
 @pytest.mark.parametrize("drawn", [DRAWN, SEQUENCES], ids=["tutorial", "protocol"])
 def test_all_svgs_are_referenced(drawn: dict[Path, Draw]) -> None:
     [directory] = {path.parent for path in drawn}
-    pages = [*directory.glob("*.md"), *directory.parent.glob("*.md")]
+    pages = [*directory.glob("*.md"), *(ROOT / "docs").rglob("*.md")]
     shown = {
         (page.parent / name).resolve()
         for page in pages

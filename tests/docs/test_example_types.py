@@ -115,7 +115,7 @@ def programs_of(*pages: Path) -> dict[str, str]:
 
 DEVICE_PROGRAMS = {
     name: program
-    for name, program in programs_of(ROOT / "docs" / "quorum-devices.md").items()
+    for name, program in programs_of(ROOT / "docs" / "operations" / "quorum-devices.md").items()
     if "my_storage_is_mine" not in program  # The reader supplies this function.
 }
 PROGRAMS = {

@@ -1,4 +1,4 @@
-"""Check that the examples in docs/howto/fuzz-cluster-faults.md behave as the page describes."""
+"""Check that the examples in docs/testing/fuzz-cluster-faults.md behave as the page describes."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from harness.markdown import code_blocks, console_examples
 from tests.samples import run_pytest
 from votequorum_ipc.strategies import Happening
 
-PAGE = (ROOT / "docs" / "howto" / "fuzz-cluster-faults.md").read_text()
+PAGE = (ROOT / "docs" / "testing" / "fuzz-cluster-faults.md").read_text()
 NAIVE, FIX, REPLAY, ASYNCIO = code_blocks(PAGE, "python", "python no-run")
 WITHOUT_WAIT = re.sub(r"hold_off = .*", "hold_off = 0", FIX)
 SHOWN_FAILURE, _ = [output for _, output in console_examples(PAGE)]

@@ -1,4 +1,4 @@
-"""Run the parser example in docs/howto/fuzz-your-own.md."""
+"""Run the parser example in docs/testing/fuzz-your-own.md."""
 
 import re
 import struct
@@ -12,7 +12,7 @@ from tests.strategies.sampling import sample
 from votequorum_ipc import MessageError
 from votequorum_ipc.strategies import almost_valid, cases, fuzz_settings, valid
 
-PAGE = (ROOT / "docs" / "howto" / "fuzz-your-own.md").read_text()
+PAGE = (ROOT / "docs" / "testing" / "fuzz-your-own.md").read_text()
 SECTION = PAGE.partition("## A parser\n")[2].partition("\n## ")[0]
 PROGRAM, COUNTEREXAMPLE = code_blocks(SECTION, "python", "python no-run")
 

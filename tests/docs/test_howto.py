@@ -1,4 +1,4 @@
-"""Run the examples in the how-to guides.
+"""Run the examples in the library's guides.
 
 We run them without a daemon, and against a simulated cluster that listens on corosync's default addresses.
 """
@@ -24,7 +24,7 @@ from tests.cli.command import on_host
 from tests.samples import run_pytest
 from votequorum_ipc import blocking
 
-HOWTO = ROOT / "docs" / "howto"
+LIBRARY = ROOT / "docs" / "library"
 ENVIRONMENT = {
     **os.environ,
     "PYTHONPATH": str(ROOT),
@@ -34,7 +34,7 @@ ENVIRONMENT = {
 
 def block(page: str, language: str = "python", index: int = 0) -> str:
     """Return an example from a guide."""
-    return code_blocks((HOWTO / f"{page}.md").read_text(), language)[index]
+    return code_blocks((LIBRARY / f"{page}.md").read_text(), language)[index]
 
 
 def run(host: Host, *command: str) -> subprocess.CompletedProcess[str]:
@@ -186,7 +186,7 @@ def test_example_fails_without_quorum_provider(start_daemon) -> None:
 
 
 def test_members_example_lists_missing_node(start_cluster) -> None:
-    program = code_blocks((HOWTO / "check-in-a-script.md").read_text(), "python")[1]
+    program = code_blocks((LIBRARY / "check-in-a-script.md").read_text(), "python")[1]
     cluster = start_cluster(Config(nodes=(Node(1), Node(2), Node(3))))
     cluster[3].stop()
     cluster.wait_agreed()
@@ -196,7 +196,7 @@ def test_members_example_lists_missing_node(start_cluster) -> None:
 
 
 def test_polling_example_reports_quorum_loss(served: Served) -> None:
-    *_, program = code_blocks((HOWTO / "check-in-a-script.md").read_text(), "python")
+    *_, program = code_blocks((LIBRARY / "check-in-a-script.md").read_text(), "python")
     with running(served.host, program) as output:
         assert "working\n" in output
         with served.split("1:1"):
@@ -217,7 +217,7 @@ def test_alert_example_sends_mail(served: Served, tmp_path: Path) -> None:
     os.mkfifo(sent)
     (tmp_path / "mail").write_text(f'#!/bin/sh\necho "$2" > {sent}\n')
     (tmp_path / "mail").chmod(0o755)
-    command = f"exec {block('../monitoring', 'console').removeprefix('$ ')}"
+    command = f"exec {block('../operations/monitoring', 'console').removeprefix('$ ')}"
     environment = {**ENVIRONMENT, "PATH": f"{tmp_path}:{ENVIRONMENT['PATH']}"}
     with subprocess.Popen(served.host.command(["sh", "-c", command]), env=environment) as monitor:
         subjects = [sent.read_text()]
@@ -231,13 +231,13 @@ def test_alert_example_sends_mail(served: Served, tmp_path: Path) -> None:
 
 @pytest.mark.extended
 def test_device_example_exits_1_without_corosync(host: Host, tmp_path: Path) -> None:
-    done = run(host, sys.executable, "-c", block("../quorum-devices"), str(tmp_path / "lock"))
+    done = run(host, sys.executable, "-c", block("../operations/quorum-devices"), str(tmp_path / "lock"))
     assert done.stderr.startswith("the device cannot vote: corosync is not running here")
     assert done.returncode == 1
 
 
 def test_status_command_shows_who_holds_the_lease(served: Served, tmp_path: Path) -> None:
-    program = block("../quorum-devices").replace("sys.argv[1]", repr(str(tmp_path)))
+    program = block("../operations/quorum-devices").replace("sys.argv[1]", repr(str(tmp_path)))
     with running(served.host, program):
         eventually(lambda: "node 1 holds the lease" in on_host(served.host, "qdevice", "status").stdout)
     # The vote of a killed device would change the results of other tests that share this cluster.
@@ -249,11 +249,11 @@ def test_status_command_shows_who_holds_the_lease(served: Served, tmp_path: Path
     ("page", "program"),
     [
         ("run-while-quorate", slice(2, 3)),
-        ("../quorum-devices", slice(1, 2)),
+        ("../operations/quorum-devices", slice(1, 2)),
     ],
 )
 def test_pytest_examples_pass(tmp_path: Path, page: str, program: slice) -> None:
-    programs = code_blocks((HOWTO / f"{page}.md").read_text(), "python")
+    programs = code_blocks((LIBRARY / f"{page}.md").read_text(), "python")
     stdout = run_pytest("\n".join(programs[program]), tmp_path)
     assert "1 passed" in stdout, stdout
 
@@ -275,7 +275,7 @@ def test_leader_election_example(served: Served) -> None:
 
 def test_cpg_example_sends_state_to_joining_members(served: Served) -> None:
     """Members that join later must receive the current value."""
-    share = code_blocks((HOWTO / "groups.md").read_text(), "python")[1]
+    share = code_blocks((LIBRARY / "groups.md").read_text(), "python")[1]
     with contextlib.ExitStack() as stack:
         members = []
         for arguments, value in (

@@ -1,4 +1,4 @@
-"""Check the relative links of the top-level pages. `make pages` also covers the subdirectories of docs/."""
+"""Check the links between pages."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from harness.host import ROOT
 
 DOCUMENTS = sorted(
     document
-    for pattern in ("*.md", "docs/*.md", "fuzz/**/*.md", "protocol_specs/*.md", "examples/**/*.md")
+    for pattern in ("*.md", "docs/**/*.md", "fuzz/**/*.md", "protocol_specs/*.md", "examples/**/*.md")
     for document in ROOT.glob(pattern)
+    if document.parent.name not in ("commands", "man")  # generated
 )
 
 
 def links(document: Path) -> Iterator[str]:
+    prose = re.sub(r"^```.*?^```$", "", document.read_text(), flags=re.MULTILINE | re.DOTALL)
     return (
-        link
-        for link in re.findall(r"\]\(([^)\s]+)\)", document.read_text())
-        if not link.startswith(("http:", "https:"))
+        link for link in re.findall(r"\]\(([^)\s]+)\)", prose) if not link.startswith(("http:", "https:"))
     )
 
 

@@ -1,4 +1,4 @@
-"""Run the "Try it without a cluster" example in docs/run.md."""
+"""Run the "Try it without a cluster" example in docs/operations/run.md."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.extended
 
 
 def test_lock_example_runs_on_one_node(real_corosync: None, tmp_path: Path) -> None:
-    page = (ROOT / "docs" / "run.md").read_text()
+    page = (ROOT / "docs" / "operations" / "run.md").read_text()
     [loop] = [code for code in code_blocks(page, "sh") if code.startswith("for ")]
     ours = [sys.executable, "-m", "votequorum_ipc"]
     function = f'votequorum-ipc() {{ exec {shlex.join(ours)} "$@"; }}'

@@ -1,4 +1,4 @@
-"""Run the example of docs/howto/low-level-device.md against corosync."""
+"""Run the example of docs/library/low-level-device.md against corosync."""
 
 import contextlib
 import signal
@@ -15,7 +15,7 @@ from votequorum_ipc import InfoFlags, QuorumNotification
 from votequorum_ipc.blocking import Votequorum
 
 PROGRAM = (ROOT / "examples" / "low_level_device.py").read_text()
-PAGE = (ROOT / "docs" / "howto" / "low-level-device.md").read_text()
+PAGE = (ROOT / "docs" / "library" / "low-level-device.md").read_text()
 HOUR_IN_MS = 3_600_000
 
 

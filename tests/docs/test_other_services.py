@@ -18,7 +18,7 @@ from harness.markdown import code_blocks
 from harness.waiting import eventually
 from votequorum_ipc import MessageError, ipc, wire
 
-PAGE = (ROOT / "docs" / "howto" / "other-services.md").read_text()
+PAGE = (ROOT / "docs" / "protocol" / "other-services.md").read_text()
 PACEMAKER_PROGRAM, USBGUARD_PROGRAM = code_blocks(PAGE, "python no-run")
 PACEMAKER = PACEMAKER_PROGRAM.partition("async def main")[0]
 USBGUARD = USBGUARD_PROGRAM.partition("async def main")[0]

@@ -1,4 +1,4 @@
-"""Check the examples, vote counts and options in docs/quorum-devices.md."""
+"""Check the examples, vote counts and options in docs/operations/quorum-devices.md."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from votequorum_ipc.node.votes import ConfiguredVotes
 from votequorum_ipc.qdevice import QuorumDevice
 from votequorum_ipc.testing import SimulatedCluster, simulated_cluster
 
-TEXT = (ROOT / "docs" / "quorum-devices.md").read_text()
+TEXT = (ROOT / "docs" / "operations" / "quorum-devices.md").read_text()
 REFERENCE = (ROOT / "docs" / "reference" / "api" / "qdevice.md").read_text()
 BLOCKS = [block for block in code_blocks(TEXT + REFERENCE, "python") if "my_storage_is_mine" in block]
 """The examples with a custom callback. test_howto.py runs the others."""

@@ -1,4 +1,4 @@
-"""Check docs/howto/use-the-client.md, and the version of its program in examples/."""
+"""Check docs/library/use-the-client.md, and the version of its program in examples/."""
 
 import asyncio
 import inspect
@@ -17,7 +17,7 @@ from votequorum_ipc import DispatchFlags, NodeInfo, Quorum, QuorumNotification, 
 from votequorum_ipc.types import QuorumEvent, VotequorumEvent
 
 EXAMPLE = ROOT / "examples" / "votequorum_client.py"
-PAGE = (ROOT / "docs" / "howto" / "use-the-client.md").read_text()
+PAGE = (ROOT / "docs" / "library" / "use-the-client.md").read_text()
 [PROGRAM] = code_blocks(PAGE, "python")
 
 

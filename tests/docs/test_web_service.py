@@ -20,7 +20,7 @@ from harness.waiting import DEADLINE, eventually
 
 pytestmark = pytest.mark.extended
 
-FASTAPI_GUIDE, FLASK_GUIDE = code_blocks((ROOT / "docs" / "howto" / "web-service.md").read_text(), "python")
+FASTAPI_GUIDE, FLASK_GUIDE = code_blocks((ROOT / "docs" / "library" / "web-service.md").read_text(), "python")
 
 HANDLE_PER_REQUEST = """
 from fastapi import Depends, FastAPI

@@ -17,8 +17,8 @@ from harness.markdown import code_blocks
 from votequorum_ipc.fuzzing import ProgramFailed
 from votequorum_ipc.strategies import cases
 
-OWN_PAGE = (ROOT / "docs" / "howto" / "fuzz-your-own.md").read_text()
-SERVICE_PAGE = (ROOT / "docs" / "howto" / "fuzz-a-service.md").read_text()
+OWN_PAGE = (ROOT / "docs" / "testing" / "fuzz-your-own.md").read_text()
+SERVICE_PAGE = (ROOT / "docs" / "testing" / "fuzz-a-service.md").read_text()
 
 
 def block(page, containing):

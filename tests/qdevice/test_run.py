@@ -638,7 +638,7 @@ async def test_name_conflict_mentions_pcs(
     refused = await _raised(lambda: run_qdevice("mine", yes, address=pair.address(1)))
     assert type(refused) is Exist
     assert ("pcs" in str(refused)) == (existing == "Qdevice")
-    assert ("docs/cluster-stacks.md" in str(refused)) == (existing == "Qdevice")
+    assert ("docs/operations/cluster-stacks.md" in str(refused)) == (existing == "Qdevice")
 
 
 async def test_run_qdevice_raises_if_it_cannot_start(autojump_clock, pair: SimulatedCluster) -> None:

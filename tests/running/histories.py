@@ -201,7 +201,7 @@ class World(Corosync):
         self.terms = TERMS[device > 0]
         self.longest = self.terms.quiet_period
         """The longest quiet period so far. We tell new members about it, because a real newcomer couldn't
-        know it, and docs/run.md lists that case as unsupported."""
+        know it, and docs/operations/run.md lists that case as unsupported."""
         self.members: list[Member] = []
         self.old_nodes: set[int] = set()
         """The nodes that have not been upgraded from version 0.1."""

@@ -2,7 +2,7 @@
 
 Each fault is injected on the node that holds the lock. While the command runs, it appends a line to a shared
 log every 10 ms. The log therefore shows how long the command was down, and whether it ever ran on two nodes
-at once. `--out` writes the results to docs/run.md.
+at once. `--out` writes the results to docs/operations/run.md.
 """
 
 from __future__ import annotations
@@ -178,7 +178,7 @@ EVENTS: Final[dict[str, Callable[[LockCluster, int], None]]] = {
 }
 """The faults to inject on the node that holds the lock."""
 
-DOCUMENT: Final = Path(__file__).parents[2] / "docs" / "run.md"
+DOCUMENT: Final = Path(__file__).parents[2] / "docs" / "operations" / "run.md"
 _TABLE: Final = re.compile(r"(<!-- takeover -->\n).*?(<!-- /takeover -->)", re.DOTALL)
 
 

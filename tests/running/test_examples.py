@@ -1,4 +1,4 @@
-"""Runs the examples for `run`, and the commands in docs/run.md, on a real cluster."""
+"""Runs the examples for `run`, and the commands in docs/operations/run.md, on a real cluster."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def test_documented_commands_run(cluster3: Cluster, tmp_path: Path) -> None:
         program.write_text('#!/bin/sh\necho "$(basename "$0") $*"\n')
         program.chmod(0o755)
     path = "PATH=" + shlex.quote(f"{tmp_path}:{Path(sys.executable).parent}") + ":$PATH"
-    scripts = code_blocks((ROOT / "docs" / "run.md").read_text(), "sh")
+    scripts = code_blocks((ROOT / "docs" / "operations" / "run.md").read_text(), "sh")
     commands = [script.splitlines()[0] for script in scripts if script.startswith("votequorum-ipc ")]
     # A first takeover takes too long for this test. tests/docs/test_lock.py runs an example with a lock.
     commands = [command for command in commands if "--lock" not in command]

@@ -39,7 +39,7 @@ def test_all_generated_input_classes_are_documented() -> None:
 
 
 def test_examples_do_not_redefine_the_name_path() -> None:
-    page = (ROOT / "docs" / "howto" / "fuzz-your-own.md").read_text()
+    page = (ROOT / "docs" / "testing" / "fuzz-your-own.md").read_text()
     names: dict[str, Any] = {"Path": Path}
     exec("\n".join(re.findall(r"^from .*", page, re.M)), names)
     assert "attacks" in names, "the imports were not found"

@@ -315,7 +315,7 @@ def test_monitor_kill_runs_hook(guest: Guest) -> None:
 
 
 def test_textfile_reaches_node_exporter(guest: Guest) -> None:
-    guest.run(documented("docs/monitoring.md", "--textfile"))
+    guest.run(documented("docs/operations/monitoring.md", "--textfile"))
     wait_for_metric(guest, 9100, QUORATE)
 
 

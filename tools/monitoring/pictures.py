@@ -1,4 +1,4 @@
-"""`python -m tools.monitoring.pictures`: draw the simulated day that docs/monitoring.md shows.
+"""`python -m tools.monitoring.pictures`: draw the simulated day that docs/operations/monitoring.md shows.
 
 `day` generates the samples. A real Prometheus evaluates the dashboard's and the alerts'
 expressions over them, and matplotlib (from the `bench` extra) draws each panel in Grafana's layout.
@@ -21,7 +21,7 @@ from tools.monitoring import day
 from .document import expressions
 from .replay import Prometheus, prometheus_with
 
-PICTURE: Final = ROOT / "docs" / "monitoring-day.svg"
+PICTURE: Final = ROOT / "docs" / "operations" / "monitoring-day.svg"
 DASHBOARD: Final = json.loads((ROOT / "contrib" / "monitoring" / "dashboard.json").read_text())
 
 _GOOD, _BAD, _INK, _LINE = "#1a7f37", "#cf222e", "#24292f", "#d0d7de"

@@ -17,7 +17,7 @@ state space. The search uses `successors` to enumerate events, `states` for symm
 This package doesn't implement any quorum rules itself. It gets them from the model of votequorum in
 `votequorum_ipc.cluster`.
 
-See docs/checking.md for what is and is not checked.
+See docs/operations/checking.md for what is and is not checked.
 """
 
 from .checker import check

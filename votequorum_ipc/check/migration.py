@@ -234,7 +234,7 @@ class _Planner:
         if risks:
             yield (
                 f"with Pacemaker, pcs, sbd or Proxmox VE, {', and '.join(risks)}; "
-                "first read docs/cluster-stacks.md"
+                "first read docs/operations/cluster-stacks.md"
             )
 
     def _warnings(self) -> Iterator[str]:

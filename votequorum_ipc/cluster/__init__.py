@@ -38,7 +38,7 @@ It does not reproduce these bugs in corosync 3.1.7:
 - corosync aborts if wait_for_all takes effect on a node that is already quorate.
 - The fields of an error response contain uninitialized data. In the model the value is None.
 
-docs/simulator.md lists the differences between a simulated cluster and a real one.
+docs/testing/simulator.md lists the differences between a simulated cluster and a real one.
 """
 
 from ..types import TieBreaker, TypedValue, parse_tie_breaker

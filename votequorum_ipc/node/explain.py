@@ -20,7 +20,9 @@ CLEAR_DEVICE_NAME: Final = (
     "once all nodes are up, stop the quorum device on every node, run 'votequorum-ipc qdevice unregister' "
     "on each node where a device is still registered, and start your device again"
 )
-PCS_HINT: Final = "pcs starts corosync-qdevice for any device, so with pcs, first read docs/cluster-stacks.md"
+PCS_HINT: Final = (
+    "pcs starts corosync-qdevice for any device, so with pcs, first read docs/operations/cluster-stacks.md"
+)
 
 
 def why_not_quorate(status: ClusterStatus) -> str:

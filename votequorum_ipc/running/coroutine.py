@@ -61,7 +61,7 @@ async def run_while_quorate(
     Whatever `work` starts must have ended when it exits, because the lock is then released and the watchdog
     disarmed. That includes threads, detached tasks, child processes and the open connections of an asyncio
     server. In particular, a cancelled `asyncio.to_thread` leaves its thread running; see "Run blocking code"
-    in docs/howto/run-while-quorate.md.
+    in docs/library/run-while-quorate.md.
 
     The "votequorum_ipc.running" logger reports when and why `work` starts, stops or has to wait. The messages
     about waiting and stopping are warnings. A lock also logs a warning if corosync-qnetd uses `lms` or

@@ -148,7 +148,7 @@ async def simulated_cluster(
             let virtual time pass by calling `advance`, `settle` or `keep_time`.
         detection_delay: By default, nodes detect failures immediately. If this is True, they notice a crash,
             hang or partition only after the token and consensus timeouts, and a watcher sees the states
-            of a real failover. See "Failure detection delay" in docs/simulator.md.
+            of a real failover. See "Failure detection delay" in docs/testing/simulator.md.
         **options: Fields of `ClusterConfig`, such as `two_node=True` or `device=DeviceConfig()`.
 
     Raises:

@@ -1,4 +1,4 @@
-"""Applications with planted bugs, to check that the recipe in docs/howto/fuzz-cluster-faults.md finds bugs.
+"""Applications with planted bugs, to check that the recipe in docs/testing/fuzz-cluster-faults.md finds bugs.
 
 Each application has one bug, which `Instance.has_bug` enables. Two applications of each kind were assigned to
 `held-out` at random. Don't tune `happenings` on those, or they no longer predict how other bugs are found.

@@ -1,4 +1,4 @@
-"""The invariants of the applications, and their test: the recipe of docs/howto/fuzz-cluster-faults.md."""
+"""The invariants of the applications, and their test: the recipe of docs/testing/fuzz-cluster-faults.md."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from votequorum_ipc.testing import SimulatedCluster
 
 from .. import DIRECTORY, NO_BUG
 
-_PAGE: Final = DIRECTORY.parents[1] / "docs" / "howto" / "fuzz-cluster-faults.md"
+_PAGE: Final = DIRECTORY.parents[1] / "docs" / "testing" / "fuzz-cluster-faults.md"
 
 _MAX_STALE_TIME: Final = 20
 """Seconds for which a node may write without quorum. This includes corosync's failure detection."""

@@ -2,7 +2,7 @@
 
 A history has one program on node 1 of a three-node cluster that detects failures only after totem's timeouts.
 The program uses the public API only, on any backend. Afterwards, we compare what the program believed at each
-moment with the promises of docs/reliability.md.
+moment with the promises of docs/library/reliability.md.
 
 - `plan` turns a seed into the program's habits and the faults.
 - `lockstep` runs the program's threads one at a time, in virtual time.

@@ -1,4 +1,6 @@
-"""The promises of docs/reliability.md, docs/reference/limits.md and docs/run.md, checked against a history.
+"""The promises of the manual, checked against a history.
+
+They are from docs/library/reliability.md, docs/reference/limits.md and docs/operations/run.md.
 
 The faults determine a list of `Expectation`s. They come from the plan and the documented bounds alone.
 

@@ -58,7 +58,7 @@ class Bounds:
         return self.stopped
 
 
-# The bounds of docs/reliability.md and docs/run.md.
+# The bounds of docs/library/reliability.md and docs/operations/run.md.
 _ITERATING: Final = Bounds(2.5, TOKEN + 2.5)
 _POLLING: Final = Bounds(_ITERATING.stopped + 2 * INTERVAL, _ITERATING.partition + 2 * INTERVAL)
 _QUERYING: Final = Bounds(0, TOKEN + 1.5)
