@@ -21,7 +21,7 @@ MAX_NODES: Final = 384
 DEVICE: Final = "bench"
 PAYLOAD: Final = bytes(100)
 EVENT_BATCH: Final = 100
-"""The maximum number of `next_event_nowait` calls per iteration, as in docs/performance.md."""
+"""The maximum number of `next_event_nowait` calls per iteration, as in docs/library/groups.md."""
 
 Commands = Mapping[str, Callable[[int], object]]
 

@@ -29,7 +29,7 @@ class Row(NamedTuple):
 
 
 ROWS: Final = (
-    Row("`getinfo`, blocking", "blocking", "getinfo", tool=QUORUMTOOL),
+    Row("`getinfo`, blocking", "blocking", "getinfo"),
     Row("`getinfo`, blocking, with `logging` at level INFO", "logging", "getinfo"),
     Row("`getinfo`, asyncio", "asyncio", "getinfo"),
     Row("`getinfo`, trio", "trio", "getinfo"),
@@ -50,7 +50,12 @@ ROWS: Final = (
     Row("cpg: the same from one asyncio task", "asyncio", "mcast", "mcast"),
     Row(f"cpg: the same from {TASKS} concurrent asyncio tasks", "asyncio", "mcast_tasks", "mcast"),
     Row("cpg: receive a queued message of 100 bytes with `async for`, trio", "trio", "receive", "receive"),
-    Row("cpg: the same [in batches](#receiving-from-a-busy-group)", "trio", "receive_batches", "receive"),
+    Row(
+        "cpg: the same [in batches](library/groups.md#receiving-from-a-busy-group)",
+        "trio",
+        "receive_batches",
+        "receive",
+    ),
     Row(f"decode a quorum notification with {MAX_NODES} nodes", "blocking", "decode_quorum", ""),
     Row(f"decode a nodelist notification with {MAX_NODES} nodes", "blocking", "decode_nodelist", ""),
     Row("connect and disconnect", "blocking", "connect", "connect"),

@@ -26,7 +26,7 @@ _EXAMPLE_SECTIONS: Final = {
     "exporter": ("operations/monitoring.md", "Prometheus"),
     "qdevice": ("operations/quorum-devices.md", "Try it"),
     "qdevice run": ("operations/quorum-devices.md", "Try it"),
-    "qdevice status": ("operations/quorum-devices.md", "Troubleshooting"),
+    "qdevice status": ("troubleshooting.md", "Quorum device problems"),
     "trace": ("protocol/tracing.md", ""),
     "serve": ("operations/cli.md", "serve"),
     "demo": ("operations/cli.md", "serve"),

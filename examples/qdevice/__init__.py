@@ -1,4 +1,4 @@
 """Example vote callbacks for quorum devices.
 
-Each is a runnable program; see docs/operations/quorum-devices.md.
+Each is a runnable program; see docs/library/write-a-device.md.
 """

@@ -30,7 +30,7 @@ ROLES: Final = ("client", "server", "application", "parser")
 NO_BUG: Final = "none"
 
 DIRECTORY: Final = Path(__file__).parent
-_PAGE: Final = DIRECTORY.parents[1] / "docs" / "testing" / "fuzz-your-own.md"
+_GUIDES: Final = DIRECTORY.parents[1] / "docs" / "testing"
 
 
 @dataclass(frozen=True)
@@ -70,7 +70,7 @@ class Program:
         The globals include the test function, which is named `test_client` or `test_server`. We substitute
         our own command, address, service and transport, but otherwise leave the recipe as it is.
         """
-        blocks = code_blocks(_PAGE.read_text(), "python")
+        blocks = code_blocks((_GUIDES / f"fuzz-a-{self.role}.md").read_text(), "python")
         [source] = [block for block in blocks if f"def test_{self.role}(" in block]
         source = source.replace('"shm"', repr(transport)).replace('"votequorum"', repr(self.service))
         namespace: dict[str, Any] = {}

@@ -102,7 +102,7 @@ def single(start_daemon: StartDaemon) -> Daemon:
 # --- a lease ---
 
 
-GUIDE = ROOT / "docs" / "operations" / "quorum-devices.md"
+GUIDE = ROOT / "docs" / "operations" / "lease.md"
 EXAMPLES = ROOT / "examples" / "qdevice"
 ARBITRATOR = "192.0.2.100"
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 from bench.table import PAGE
@@ -11,22 +12,30 @@ README = ROOT / "README.md"
 
 
 def cells(page: Path, label: str) -> list[str]:
-    """Return the cells that follow `label` in a table row, without the ratios in parentheses."""
+    """Return the cells that follow `label` in a table row."""
     [row] = [line for line in page.read_text().splitlines() if line.startswith(f"| {label} |")]
-    return [cell.partition("(")[0].strip() for cell in row.split("|")[2:-1]]
+    return [cell.strip() for cell in row.split("|")[2:-1]]
+
+
+def ratio(cell: str) -> str:
+    [found] = re.findall(r"\((.*x)\)", cell)
+    return found
 
 
 def test_getinfo_time() -> None:
-    blocking, ctypes, _, tool = cells(PAGE, "`getinfo`, blocking")
-    trio = cells(PAGE, "`getinfo`, trio")[0]
-    assert cells(README, "CPU time per `getinfo`") == [f"{blocking} blocking, {trio} with trio", ctypes, tool]
+    blocking = ratio(cells(PAGE, "`getinfo`, blocking")[1])
+    trio = ratio(cells(PAGE, "`getinfo`, trio")[1])
+    ctypes = f"{blocking} of a blocking call, {trio} of a call with trio"
+    assert cells(README, "relative CPU time per `getinfo`")[:2] == ["1x", ctypes]
 
 
 def test_startup_time() -> None:
-    ours, ctypes, _, tool = cells(PAGE, "start a program, call `getinfo` once, exit")
-    assert cells(README, "CPU time to start, query once and exit") == [ours, ctypes, tool]
+    _, ctypes, _, tool = cells(PAGE, "start a program, call `getinfo` once, exit")
+    expected = ["1x", ratio(ctypes), ratio(tool)]
+    assert cells(README, "relative CPU time to start, query once and exit") == expected
 
 
 def test_shared_memory() -> None:
     label = "shared memory per connection"
-    assert cells(README, label)[:2] == cells(PAGE, label)[:2]
+    ours, ctypes, *_ = cells(PAGE, label)
+    assert cells(README, label)[:2] == [ours, ctypes.partition(" (")[0]]

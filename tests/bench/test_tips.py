@@ -1,4 +1,4 @@
-"""Run the example in docs/performance.md."""
+"""Run the example of "Receiving from a busy group" in docs/library/groups.md."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ import signal
 import subprocess
 import sys
 
-from bench.table import PAGE
 from harness.daemon import Daemon
 from harness.host import ROOT
 from harness.markdown import code_blocks
@@ -16,7 +15,8 @@ from votequorum_ipc.blocking import Cpg
 
 def test_batch_loop_keeps_every_event(shm_daemon: Daemon) -> None:
     """The program is stopped while we send, so that it finds several full batches and a partial one."""
-    [program] = code_blocks(PAGE.read_text(), "python")
+    page = (ROOT / "docs" / "library" / "groups.md").read_text()
+    [program] = [code for code in code_blocks(page, "python") if "example-busy" in code]
     messages = [b"%d" % number for number in range(250)]
     argv = [sys.executable, "-u", "-c", program]
     with subprocess.Popen(argv, cwd=ROOT, stdout=subprocess.PIPE, text=True) as receiver:

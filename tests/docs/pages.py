@@ -11,7 +11,7 @@ PAGES = [
     ROOT / "README.md",
     *(DOCS / "tutorial").glob("*.md"),
     *(page for page in _GUIDES if page.name not in _TESTED_ELSEWHERE),
-    DOCS / "performance.md",
+    DOCS / "operations" / "lease.md",
     DOCS / "reference" / "c-api.md",
     DOCS / "reference" / "api" / "strategies.md",
 ]

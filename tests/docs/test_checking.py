@@ -1,4 +1,4 @@
-"""Run each example in docs/operations/checking.md, and compare the output with the page."""
+"""Run each example of `check` in docs/operations/, and compare the output with its page."""
 
 from __future__ import annotations
 
@@ -13,7 +13,8 @@ from harness.host import ROOT
 from harness.markdown import code_blocks, console_examples
 from votequorum_ipc.cli.app import app
 
-TEXT = (ROOT / "docs" / "operations" / "checking.md").read_text()
+GUIDES = ["checking.md", "planning-a-change.md"]
+TEXT = "".join((ROOT / "docs" / "operations" / name).read_text() for name in GUIDES)
 (TWO,) = [
     code.removeprefix("# two.conf\n") for code in code_blocks(TEXT, "") if code.startswith("# two.conf\n")
 ]

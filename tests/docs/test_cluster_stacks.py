@@ -49,7 +49,7 @@ def test_example_unit_is_ordered_like_ours() -> None:
 @pytest.mark.slow
 def test_example_unit_withdraws_vote_on_stop(start_daemon, tmp_path: Path) -> None:
     """systemd counts death by SIGINT as a clean exit, but not an exit status of 1 or 130."""
-    guide = (ROOT / "docs" / "operations" / "quorum-devices.md").read_text()
+    guide = (ROOT / "docs" / "operations" / "lease.md").read_text()
     program = code_blocks(guide, "python")[0]
     [kill_signal] = re.findall(r"^KillSignal=(.*)", OWN_DEVICE, re.MULTILINE)
     directory = tmp_path / "lease"

@@ -113,19 +113,19 @@ def programs_of(*pages: Path) -> dict[str, str]:
     }
 
 
-DEVICE_PROGRAMS = {
+GUIDE_PROGRAMS = {
     name: program
-    for name, program in programs_of(ROOT / "docs" / "operations" / "quorum-devices.md").items()
+    for name, program in programs_of(*PAGES).items()
     if "my_storage_is_mine" not in program  # The reader supplies this function.
 }
 PROGRAMS = {
-    **DEVICE_PROGRAMS,
+    **GUIDE_PROGRAMS,
     "in_trio.py": TRIO,
     "in_asyncio.py": ASYNCIO,
     "blocking.py": BLOCKING,
     "mistakes.py": MISTAKES,
     "running.py": RUNNING,
-    **programs_of(ROOT / "README.md", *PAGES),
+    **programs_of(ROOT / "README.md"),
 }
 EXPECTED_ERRORS = [("mistakes.py", line) for line in (9, 12, 13, 14, 15, 16)] + [("running.py", 10)]
 
@@ -167,7 +167,7 @@ def test_examples_pass_type_check_with_pyright(programs: Path) -> None:
         "extraPaths": [str(ROOT)],
         "reportMatchNotExhaustive": False,
         # These examples have unannotated empty lists, which only pyright complains about.
-        "ignore": [*programs_of(*PAGES), *DEVICE_PROGRAMS],
+        "ignore": [*GUIDE_PROGRAMS],
     }
     (programs / "pyrightconfig.json").write_text(json.dumps(settings))
     argv = [command, "--outputjson", "--pythonpath", sys.executable]

@@ -1,4 +1,4 @@
-"""Run the parser example in docs/testing/fuzz-your-own.md."""
+"""Run the parser example in docs/testing/fuzz-a-parser.md."""
 
 import re
 import struct
@@ -12,9 +12,8 @@ from tests.strategies.sampling import sample
 from votequorum_ipc import MessageError
 from votequorum_ipc.strategies import almost_valid, cases, fuzz_settings, valid
 
-PAGE = (ROOT / "docs" / "testing" / "fuzz-your-own.md").read_text()
-SECTION = PAGE.partition("## A parser\n")[2].partition("\n## ")[0]
-PROGRAM, COUNTEREXAMPLE = code_blocks(SECTION, "python", "python no-run")
+PAGE = (ROOT / "docs" / "testing" / "fuzz-a-parser.md").read_text()
+PROGRAM, COUNTEREXAMPLE = code_blocks(PAGE, "python", "python no-run")
 
 QUICK = settings(fuzz_settings, max_examples=100, phases=[Phase.generate])
 
@@ -67,6 +66,6 @@ def test_decode_is_strict():
     "name", ["test_malformed_message", "test_any_input", "test_inconsistent_message_is_rejected"]
 )
 def test_fixed_parser_passes(name):
-    condition = re.search(r"raise `ParseError` if `(.*?)`", SECTION)[1]
+    condition = re.search(r"raise `ParseError` if `(.*?)`", PAGE)[1]
     fixed = PROGRAM.replace("    view_list =", f"    if {condition}: raise ParseError\n    view_list =")
     seed(0)(load(fixed)[name])()

@@ -231,13 +231,13 @@ def test_alert_example_sends_mail(served: Served, tmp_path: Path) -> None:
 
 @pytest.mark.extended
 def test_device_example_exits_1_without_corosync(host: Host, tmp_path: Path) -> None:
-    done = run(host, sys.executable, "-c", block("../operations/quorum-devices"), str(tmp_path / "lock"))
+    done = run(host, sys.executable, "-c", block("../operations/lease"), str(tmp_path / "lock"))
     assert done.stderr.startswith("the device cannot vote: corosync is not running here")
     assert done.returncode == 1
 
 
 def test_status_command_shows_who_holds_the_lease(served: Served, tmp_path: Path) -> None:
-    program = block("../operations/quorum-devices").replace("sys.argv[1]", repr(str(tmp_path)))
+    program = block("../operations/lease").replace("sys.argv[1]", repr(str(tmp_path)))
     with running(served.host, program):
         eventually(lambda: "node 1 holds the lease" in on_host(served.host, "qdevice", "status").stdout)
     # The vote of a killed device would change the results of other tests that share this cluster.
@@ -249,7 +249,7 @@ def test_status_command_shows_who_holds_the_lease(served: Served, tmp_path: Path
     ("page", "program"),
     [
         ("run-while-quorate", slice(2, 3)),
-        ("../operations/quorum-devices", slice(1, 2)),
+        ("write-a-device", slice(1, 2)),
     ],
 )
 def test_pytest_examples_pass(tmp_path: Path, page: str, program: slice) -> None:

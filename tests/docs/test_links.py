@@ -1,4 +1,4 @@
-"""Check the links between pages."""
+"""Check the links between pages, and the pages that messages, docstrings and other files name."""
 
 from __future__ import annotations
 
@@ -38,6 +38,36 @@ def test_links_resolve(document: Path) -> None:
 
 def anchors(document: Path) -> set[str]:
     """Return the anchors that GitHub generates for a document's headings."""
-    headings = re.findall(r"^#+ (.*)$", document.read_text(), re.MULTILINE)
-    plain = (re.sub(r"[`*]|\[|\]\([^)]*\)", "", heading) for heading in headings)
-    return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in plain}
+    return {slug(heading) for heading in re.findall(r"^#+ (.*)$", document.read_text(), re.MULTILINE)}
+
+
+def slug(heading: str) -> str:
+    plain = re.sub(r"[`*]|\[|\]\([^)]*\)", "", heading)
+    return re.sub(r"[^\w\- ]", "", plain.lower()).replace(" ", "-")
+
+
+REFERENCE = re.compile(
+    r'(?:"(?P<heading>[^"]+)" (?:\w+ )?in )?'
+    r"(?P<path>(?:docs|protocol_specs)/[\w/-]+\.md)(?:#(?P<anchor>[\w-]+))?"
+)
+"""Matches a page's path with an optional anchor, or `"Heading" in PATH`."""
+
+SOURCES = ["votequorum_ipc", "contrib", "examples", "debian", "fuzz", "tools", "bench", "harness", "tests"]
+
+
+def test_named_pages_exist() -> None:
+    files = [ROOT / "Makefile", *(path for folder in SOURCES for path in (ROOT / folder).rglob("*"))]
+    references = []
+    for file in files:
+        if file.is_file() and file.suffix != ".pyc":
+            unwrapped = " ".join(file.read_text(errors="replace").split())
+            references += [(file, found) for found in REFERENCE.finditer(unwrapped)]
+    assert sum(bool(found["heading"]) for _, found in references) > 5
+
+    broken = []
+    for file, found in references:
+        page = ROOT / found["path"]
+        anchor = found["anchor"] or slug(found["heading"] or "")
+        if not page.exists() or (anchor and anchor not in anchors(page)):
+            broken.append(f"{file.relative_to(ROOT)}: {found[0]}")
+    assert broken == []

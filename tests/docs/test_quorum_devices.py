@@ -1,4 +1,4 @@
-"""Check the examples, vote counts and options in docs/operations/quorum-devices.md."""
+"""Check the examples, vote counts and options in the guides to quorum devices."""
 
 from __future__ import annotations
 
@@ -32,7 +32,8 @@ from votequorum_ipc.node.votes import ConfiguredVotes
 from votequorum_ipc.qdevice import QuorumDevice
 from votequorum_ipc.testing import SimulatedCluster, simulated_cluster
 
-TEXT = (ROOT / "docs" / "operations" / "quorum-devices.md").read_text()
+GUIDES = ["operations/quorum-devices.md", "operations/add-a-device.md", "library/write-a-device.md"]
+TEXT = "".join((ROOT / "docs" / name).read_text() for name in GUIDES)
 REFERENCE = (ROOT / "docs" / "reference" / "api" / "qdevice.md").read_text()
 BLOCKS = [block for block in code_blocks(TEXT + REFERENCE, "python") if "my_storage_is_mine" in block]
 """The examples with a custom callback. test_howto.py runs the others."""
@@ -77,7 +78,7 @@ async def test_minimal_example_casts_a_vote() -> None:
         return True
 
     started: list[Any] = []
-    code = compile(source.replace("import trio\n", ""), "quorum-devices.md", "exec")
+    code = compile(source.replace("import trio\n", ""), "write-a-device.md", "exec")
     exec(code, {"trio": SimpleNamespace(run=lambda *run, **options: started.extend(run)), **locals()})
     run, name, vote = started
     async with (

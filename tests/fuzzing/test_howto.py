@@ -17,7 +17,7 @@ from harness.markdown import code_blocks
 from votequorum_ipc.fuzzing import ProgramFailed
 from votequorum_ipc.strategies import cases
 
-OWN_PAGE = (ROOT / "docs" / "testing" / "fuzz-your-own.md").read_text()
+SERVER_PAGE = (ROOT / "docs" / "testing" / "fuzz-a-server.md").read_text()
 SERVICE_PAGE = (ROOT / "docs" / "testing" / "fuzz-a-service.md").read_text()
 
 
@@ -45,7 +45,7 @@ def without_symbols(monkeypatch):
 def test_documented_server_bug_is_reproduced(c_server):
     recipe = load_recipe(c_server, "integer-overflow")
     with pytest.raises(ProgramFailed):
-        recipe["test_server"].hypothesis.inner_test(counterexample(OWN_PAGE))
+        recipe["test_server"].hypothesis.inner_test(counterexample(SERVER_PAGE))
 
 
 @pytest.mark.parametrize("program", ["server", "client"])
@@ -71,7 +71,7 @@ def test_differential_test_example_detects_a_mismatch(shm_directory):
     """The guide's calls give different results on the example server and on corosync."""
     name = f"own-{os.getpid()}"
     names = dict(vars(cases))
-    exec(block(OWN_PAGE, "def test_same_results") + block(OWN_PAGE, "calls = ("), names)
+    exec(block(SERVER_PAGE, "def test_same_results") + block(SERVER_PAGE, "calls = ("), names)
     server = Path(__file__).parent / "own" / "server.py"
     names["SERVER"] = [sys.executable, "-IS", str(server), f"{name}-votequorum", shm_directory]
     names["ADDRESS"] = f"@{name}-{{service}}"

@@ -176,7 +176,7 @@ def test_lock_stays_exclusive_with_flapping_link(start_cluster: StartCluster, tm
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("size", [2, 3])
 def test_moving_lease_keeps_command_running(size: int, start_cluster: StartCluster, tmp_path: Path) -> None:
-    """Follows "Taking a node down" in docs/operations/quorum-devices.md. The standby has the lease."""
+    """Follows "Taking a node down" in docs/operations/lease.md, for a standby that holds the lease."""
     device = Device(model="lease", votes=None, timeout=5000, sync_timeout=8000)
     config = Config(nodes=tuple(map(Node, range(1, size + 1))), device=device, totem={"token": 3000})
     nodes = start_cluster(config)

@@ -17,7 +17,7 @@ from votequorum_ipc.strategies import cases
 def test_documented_counterexample_is_current() -> None:
     page = (ROOT / "docs" / "reference" / "api" / "strategies.md").read_text()
     [program] = code_blocks(page, "python")
-    [case] = code_blocks(page, "python no-run")
+    [case] = [code for code in code_blocks(page, "python no-run") if code.startswith("Frame(")]
     names: dict[str, Any] = {}
     exec(program, names)
     with pytest.raises(AssertionError) as failure:
@@ -39,7 +39,8 @@ def test_all_generated_input_classes_are_documented() -> None:
 
 
 def test_examples_do_not_redefine_the_name_path() -> None:
-    page = (ROOT / "docs" / "testing" / "fuzz-your-own.md").read_text()
+    guides = ["fuzz-a-parser", "fuzz-a-server", "fuzz-a-client", "counterexamples"]
+    page = "".join((ROOT / "docs" / "testing" / f"{name}.md").read_text() for name in guides)
     names: dict[str, Any] = {"Path": Path}
     exec("\n".join(re.findall(r"^from .*", page, re.M)), names)
     assert "attacks" in names, "the imports were not found"

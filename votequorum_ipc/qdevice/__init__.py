@@ -9,7 +9,7 @@ trio.run(run_qdevice, "shared-disk", vote, restrict_keyboard_interrupt_to_checkp
 ```
 
 `run_qdevice` runs the polling loop, and `QuorumDevice` is for programs that need their own loop. `Lease` and
-`Commands` are ready-made vote callbacks. docs/operations/quorum-devices.md explains which callbacks are safe.
+`Commands` are ready-made vote callbacks. docs/library/write-a-device.md explains which callbacks are safe.
 """
 
 from .._process.session import Outcome

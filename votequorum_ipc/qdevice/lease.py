@@ -91,7 +91,7 @@ class Lease:
     partition once the old votes have expired, which takes `View.vote_life` seconds. A takeover therefore
     takes `silence + vote_life` seconds, or 10 + 42 with the defaults, plus a few polling intervals. This
     also applies if the holder shuts down cleanly; see "Taking a node down" in
-    docs/operations/quorum-devices.md.
+    docs/operations/lease.md.
 
     A node only votes if it can read the store within one second. If the holder renews the lease five times in
     a row, but each call then fails or is cancelled, it stops renewing for `silence + vote_life` seconds so
@@ -101,10 +101,10 @@ class Lease:
     A partition that would have at most half of all configured votes with the device gets neither the lease
     nor the vote, unless the device has `master_wins` or an operator has lowered the expected votes. Some
     vote counts let two partitions be quorate with any device. The device then logs a warning when it starts.
-    See "How many votes" in docs/operations/quorum-devices.md.
+    See "How many votes" in docs/operations/add-a-device.md.
 
     After a membership change, corosync can briefly count an old vote; see "What a lease guarantees" in
-    docs/operations/quorum-devices.md.
+    docs/operations/lease.md.
 
     While a membership change is in progress, `getinfo` still reports the previous vote
     and quorum, so two partitions can appear quorate. A flapping link can prolong the change indefinitely.

@@ -1,4 +1,4 @@
-"""A parser with planted bugs, to check that the recipe in docs/testing/fuzz-your-own.md finds bugs.
+"""A parser with planted bugs, to check that the recipe in docs/testing/fuzz-a-parser.md finds bugs.
 
 The bugs belong to the `tuning` set. Each run tests all of one service's messages together, which leaves fewer
 examples for each message than the recipe's own parser gets.
@@ -75,7 +75,7 @@ BUGS: Final = {
     ],
 }
 
-_PAGE: Final = Path(__file__).parents[3] / "docs" / "testing" / "fuzz-your-own.md"
+_PAGE: Final = Path(__file__).parents[3] / "docs" / "testing" / "fuzz-a-parser.md"
 
 
 class Case(NamedTuple):
