@@ -18,7 +18,6 @@ from votequorum_ipc.testing import simulated_cluster_in_thread
 
 PAGE = (ROOT / "docs" / "library" / "run-while-quorate.md").read_text()
 [RECIPE] = [code for code in code_blocks(PAGE, "python") if "to_thread" in code]
-WITHOUT_TASK = "task = asyncio.get_running_loop().run_in_executor(None, job, stop)"
 
 MAIN = """
 import sys
@@ -71,12 +70,9 @@ def test_stubborn_job_is_killed(cluster):
 
 @pytest.mark.parametrize("cancel_all", [False, True])
 def test_second_cancellation_waits_for_job(cluster, cancel_all):
-    recipe = RECIPE
-    if cancel_all:
-        assert WITHOUT_TASK in PAGE
-        recipe = RECIPE.replace("task = asyncio.create_task(asyncio.to_thread(job, stop))", WITHOUT_TASK)
+    """`asyncio.run` cancels all tasks when it exits."""
     namespace = {}
-    exec(recipe, namespace)
+    exec(RECIPE, namespace)
     started, stopping, may_exit = threading.Event(), threading.Event(), threading.Event()
 
     def slow_job(stop):
