@@ -371,7 +371,7 @@ class Cpg(Handle[CpgEvent]):
         if self._group is None or self._has_left:
             raise NotExist(_HINTS["leave NOT_EXIST"])
         call = Call(wire.LEAVE, wire.LEAVE_RESPONSE, group_name=self._group, pid=self._pid)
-        await self._order.wait_for_earlier_calls()
+        await self._order.run(self._order.hold)
         self._leave_requested = True
         try:
             await self._retry(self._call, call)
@@ -460,11 +460,10 @@ class Cpg(Handle[CpgEvent]):
     async def _mcast_whole(self, turn: Turn, message: bytes) -> None:
         request = wire.MCAST.encode(guarantee=wire.AGREED, message=message)
         if not self._has_flow_control:
-            await self._order.hold(turn)
-            await self._avoid_overflow(len(request))
+            await self._avoid_overflow(turn, len(request))
         await self._retry(self._send_message, turn, request, message)
 
-    async def _avoid_overflow(self, size: int) -> None:
+    async def _avoid_overflow(self, turn: Turn, size: int) -> None:
         """If corosync's send queue is nearly full, wait until flow control applies to this connection.
 
         libqb only throttles the connections that exist when the queue fills up. If a newer one overflows the
@@ -472,16 +471,24 @@ class Cpg(Handle[CpgEvent]):
         the danger is over: either our join has passed through the queue, or the cluster has synchronized,
         which updates the flow control of every connection.
         """
+        await self._order.wait(turn)
         self._unchecked_bytes += size
-        if self._has_flow_control or self._unchecked_bytes <= self._max_unchecked_bytes():
+        if self._unchecked_bytes <= self._max_unchecked_bytes() or self._has_first_event():
             return
-        if not self._connection.has_news() and await self._send_queue_has_space():
+        await self._order.hold(turn)
+        if await self._send_queue_has_space():
             self._has_found_space = True
             self._unchecked_bytes = size
             return
-        if not self._has_flow_control:  # Another task may have read the event during the check.
+        if not self._has_first_event():
             await self._connection.wait_for_news()
         self._has_flow_control = True
+
+    def _has_first_event(self) -> bool:
+        """Return whether an event has arrived. Another task may have read it already."""
+        if self._connection.has_news():
+            self._has_flow_control = True
+        return self._has_flow_control
 
     def _max_unchecked_bytes(self) -> int:
         # If `net.core.wmem_max` is too low for the check, it fails even if the queue is empty.
@@ -541,7 +548,7 @@ class Cpg(Handle[CpgEvent]):
                     fragment_type = wire.PARTIAL_LAST
                 call = _fragment(fragment_type, message[start:end], message_size=len(message))
                 try:
-                    await self._retry(self._send_fragment, turn, call)
+                    await self._retry(self._call, call)
                     start = end
                 except Interrupt:
                     # The group changed, so we start over. A new first fragment makes the receivers discard
@@ -549,10 +556,6 @@ class Cpg(Handle[CpgEvent]):
                     start = 0
         finally:
             self._sending_fragments = False
-
-    async def _send_fragment(self, turn: Turn, call: Call[Any]) -> None:
-        await self._order.hold(turn)  # An earlier message may have been refused in the meantime.
-        await self._call(call)
 
     async def _retry(self, call: Callable[..., Awaitable[T]], *args: Any) -> T:
         """Make a call, retrying with backoff while the daemon is busy."""

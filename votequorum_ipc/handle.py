@@ -555,9 +555,11 @@ def _dispatch_mode(flags: DispatchFlags) -> tuple[bool, bool]:
 
 def _is_awaited(result: object) -> bool:
     """A task is awaitable too, but a callback starts one so that `dispatch` can continue."""
-    is_asyncio_task = hasattr(result, "get_coro")
+    if not inspect.isawaitable(result):
+        return False
+    is_asyncio_task = hasattr(type(result), "get_coro")
     is_anyio_task = type(result).__name__ == "TaskHandle"
-    return inspect.isawaitable(result) and not (is_asyncio_task or is_anyio_task)
+    return not (is_asyncio_task or is_anyio_task)
 
 
 def _run_callback(callback: Callback | None, event: object) -> object:

@@ -124,6 +124,24 @@ async def test_fragmented_mcasts_stay_in_order(any_daemon):
 
 
 @with_tasks
+async def test_refused_mcasts_precede_fragments_and_leave(any_shm_daemon):
+    """A message that is retried can be queued behind a full ring, and then be refused again."""
+    rng = random.Random(0)
+    sizes = [8] * 40 + [WHOLE + 1] + [8] * 40
+    async with member() as cpg:
+        transport = cpg.connection._transport
+        flow_control, send = transport.flow_control, transport.send
+        transport.flow_control = lambda: FLOW_CONTROL_PAUSED if rng.random() < 0.3 else flow_control()
+        transport.send = lambda messages: send(messages[:1])
+        calls = [partial(cpg.mcast, numbered(number, size)) for number, size in enumerate(sizes)]
+
+        async def receive():
+            assert await received_numbers(cpg, len(calls)) == list(range(len(calls)))
+
+        await run_in_order(receive, *calls, cpg.leave)
+
+
+@with_tasks
 async def test_fragments_wait_for_refused_mcast(any_shm_daemon):
     """The first message is refused after the second call has begun, and fragments ignore the pause."""
 
@@ -169,11 +187,14 @@ async def test_join_event_is_read_during_queue_check(any_shm_daemon):
 
 
 @with_tasks
-async def test_mcasts_start_without_waiting(any_daemon):
+@pytest.mark.parametrize("reads_first_event", [True, False])
+async def test_mcasts_start_without_waiting(any_daemon, reads_first_event):
     """A program may close the handle as soon as its tasks have begun."""
-    async with task_group() as group, member() as cpg:
+    async with task_group() as group, Cpg.initialize() as cpg:
+        await cpg.join("group")
+        await (cpg.next_event() if reads_first_event else cpg.connection.wait_for_news())
         for number in range(20):
-            group.start(cpg.mcast, numbered(number))
+            group.start(cpg.mcast, numbered(number, 100))
         await checkpoint()
         await checkpoint()
 

@@ -29,7 +29,7 @@ Turn = NewType("Turn", object)
 """Identifies a call."""
 
 _WAKE_BATCH_SIZE: Final = 256
-"""Maximum number of delayed calls that we wake together. If each call only woke the next one, tasks that call
+"""Maximum number of delayed tasks that we wake together. If each call only woke the next one, tasks that call
 in a loop would rejoin the queue as fast as it drains, and it would never become empty again."""
 
 
@@ -39,6 +39,8 @@ class CallOrder:
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
         self._backend = connection._backend
+        # Threads that wake together run in any order, so most of them would only go back to sleep.
+        self._wake_batch_size = 1 if self._backend.name == "blocking" else _WAKE_BATCH_SIZE
         self._sending: dict[Turn, None] = {}
         self._delayed: collections.OrderedDict[Turn, bool] = collections.OrderedDict()
         """For each delayed call, oldest first: whether it keeps delaying the others once its turn comes."""
@@ -67,13 +69,16 @@ class CallOrder:
         self._sending[turn] = None
 
     async def hold(self, turn: Turn) -> None:
-        """Wait until no earlier call is delayed, and delay later calls until `wait` or the turn's end."""
-        await self._wait_until_first(turn, is_exclusive=True)
+        """Wait until every earlier call has finished, and delay later calls until `wait` or the turn's end.
 
-    async def wait_for_earlier_calls(self) -> None:
-        """Wait until every earlier call has finished. Later calls wait until this method has returned."""
-        self.delay_sending_calls()
-        await self.run(self.hold)
+        It isn't enough that the earlier calls are sending, because flow control can still refuse them.
+        """
+        if turn in self._sending:
+            self.delay_sending_calls()
+        await self._wait_until_first(turn, is_exclusive=True)
+        while self._sending:
+            self.delay_sending_calls()
+            await self._wait_until_first(turn, is_exclusive=True)
 
     def delay_sending_calls(self) -> None:
         """Make later calls wait for the sending ones, until those have finished or sent their requests again.
@@ -105,7 +110,7 @@ class CallOrder:
         self._delayed.pop(turn, None)
         if self._first() not in self._suspended:
             return
-        for waiting, is_exclusive in itertools.islice(self._delayed.items(), _WAKE_BATCH_SIZE):
+        for waiting, is_exclusive in itertools.islice(self._delayed.items(), self._wake_batch_size):
             if waiting in self._suspended:
                 self._backend.resume(self._suspended.pop(waiting))
             if is_exclusive:
