@@ -204,7 +204,7 @@ PUSH = TRIGGER
 
 @pytest.mark.parametrize("probe", [None, GETINFO.data], ids=["default", "custom"])
 @pytest.mark.parametrize("bug", ["crash", "undefined", "double-free"])
-def test_queue_fails_only_if_steps_overflow_it(server, bug, probe):
+def test_queue_fails_only_if_steps_overflow_it(server, shown, bug, probe):
     """The pop's -EAGAIN looks like the response of a server that is starting."""
     command = ["env", "QUEUE=2", *server(bug)]
     check_server(command, ADDRESS, (CONNECT, POP, PUSH, PUSH), probe=probe)
@@ -212,7 +212,7 @@ def test_queue_fails_only_if_steps_overflow_it(server, bug, probe):
 
 
 @pytest.mark.slow
-def test_queue_shrinks_to_reproducible_steps(server):
+def test_queue_shrinks_to_reproducible_steps(server, shown):
     command = ["env", "QUEUE=4", *server("crash")]
     failing = []
 
@@ -234,7 +234,7 @@ def test_queue_shrinks_to_reproducible_steps(server):
 
 @pytest.mark.extended
 @pytest.mark.slow
-def test_leak_that_needs_repeated_steps_passes(server):
+def test_leak_that_needs_repeated_steps_passes(server, shown):
     command = ["env", "QUEUE=1", *server("file-leak")]
     check_server(command, ADDRESS, (CONNECT, POP, PUSH), check_leaks=True, timeout=1)
 
@@ -244,17 +244,24 @@ def test_bug_in_deferred_first_request_fails(server):
     assert "double-free" in report_of(["env", "QUEUE=2", *server("first-pop")], (CONNECT, POP))
 
 
+def test_crash_in_leak_check_only_warns(server, shown):
+    command = ["env", "QUEUE=1", "LOG=1", *server("crash")]
+    check_server(command, ADDRESS, (CONNECT, PUSH), check_leaks=True)
+    [warning] = shown
+    assert "SIGABRT after the steps were sent 2 times, but passes" in str(warning)
+    assert " times" not in report_of(command, (CONNECT, PUSH, PUSH), check_leaks=True)
+
+
+def test_confirming_probe_is_no_hidden_step(server, shown):
+    """Only a server that has had an earlier client crashes."""
+    check_server(["env", "QUEUE=0", *server("later-client")], ADDRESS, (CONNECT, POP))
+    assert len(shown) == 1
+
+
 def test_unconfirmed_failure_mentions_repeat(server, tmp_path):
     """The server can't be started again."""
     command = ["sh", "-c", f'mkdir {tmp_path / "lock"} && exec env QUEUE=1 "$@"', "sh", *server("crash")]
     assert "SIGABRT after the steps were sent 2 times" in report_of(command, (CONNECT, POP, PUSH))
-
-
-def test_crash_in_leak_check_mentions_repeat(server):
-    command = ["env", "QUEUE=1", "LOG=1", *server("crash")]
-    check_server(command, ADDRESS, (CONNECT, PUSH))
-    report = report_of(command, (CONNECT, PUSH), check_leaks=True)
-    assert "SIGABRT after the steps were sent 2 times" in report
 
 
 @pytest.mark.parametrize("variable", ["REFUSALS", "DEFERRALS"])

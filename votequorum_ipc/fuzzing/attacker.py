@@ -329,11 +329,16 @@ def attack_with(
     return Verdict(SERVED, is_premature=attacker.was_deferred or first.is_premature)
 
 
+def probe_once(address: str, steps: Sequence[Step], timeout: float, probe: bytes | None) -> Verdict:
+    """Return what happens to the well-behaved client of these steps, without running them."""
+    return _verdict(address, _first_service(steps), timeout, probe)
+
+
 def wait_until_ready(address: str, steps: Sequence[Step], timeout: float, probe: bytes | None) -> Verdict:
     """Probe the server until it no longer defers the well-behaved client. Return the latest verdict."""
     retries = Retries(timeout)
     while True:
-        verdict = _verdict(address, _first_service(steps), timeout, probe)
+        verdict = probe_once(address, steps, timeout, probe)
         # The default probe has its own retries, so it is only served by a ready server.
         if verdict.text == SERVED and probe is None:
             return Verdict(SERVED)

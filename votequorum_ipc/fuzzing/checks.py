@@ -86,9 +86,9 @@ def check_server(
 
     A server that is starting may refuse connections with EAGAIN, or respond with TRY_AGAIN or `-EAGAIN`, for
     up to `timeout`. We retry the first connection. After such a response, we wait until the probe gets a
-    different one, and repeat the steps once. A failure after this repeat only counts if the steps also fail
-    when they are sent once to a new server. If that server doesn't start, or if a failure follows the repeat
-    of `check_leaks`, the report says how often the steps were sent.
+    different one, and repeat the steps once. A failure after this repeat, or after that of `check_leaks`,
+    only counts if the steps also fail when they are sent once to a new server. Otherwise, the check passes
+    with a `RuntimeWarning`. If no new server starts, the report says how often the steps were sent.
 
     The check also fails if the server's output contains a sanitizer's report, from any thread or child
     process. To accept a sanitizer's reports, set `halt_on_error=0` in its variable, such as `UBSAN_OPTIONS`.
@@ -98,7 +98,8 @@ def check_server(
         address: The server's address. Any "{service}" in it is replaced with the service name.
         steps: A case from `strategies.attacks`.
         probe: The request that a well-behaved client sends to check that the server works; see `attack`.
-            If a ready server responds to it with TRY_AGAIN, a test's first case is delayed by `timeout`.
+            If a ready server responds to it with TRY_AGAIN or `-EAGAIN`, a test's first case is delayed by
+            `timeout`.
         timeout: How many seconds to wait for the server before treating it as hung.
         check_leaks: Also check that the server releases its file descriptors and shared memory within
             `timeout` after its clients have gone. Resources that it acquires only once don't count: if it
@@ -138,6 +139,12 @@ def check_server(
 
     run_case(command, steps, timeout, check)
     _warn_if_shutdown_is_unchecked(server)
+    _warn_if_unconfirmed(server)
+
+
+def _warn_if_unconfirmed(server: ServerCheck) -> None:
+    if server.unconfirmed is not None:
+        _warn(server.command, f"{server.unconfirmed.description}, but passes if the steps are sent once")
 
 
 def _warn_if_shutdown_is_unchecked(server: ServerCheck) -> None:

@@ -7,7 +7,7 @@ from collections.abc import Hashable, Sequence
 from dataclasses import dataclass, field
 
 from ..strategies.steps import HONEST_SIZE, Connect, Step
-from .attacker import SERVED, Attacker, Verdict, attack_with, wait_until_ready
+from .attacker import SERVED, Attacker, Verdict, attack_with, probe_once, wait_until_ready
 from .runs import Run
 
 
@@ -17,7 +17,8 @@ class Timing(enum.Enum):
     IMMEDIATELY = enum.auto()
     """As soon as the server accepts a connection, so that they include its first request."""
     WHEN_READY = enum.auto()
-    """After the server has served the well-behaved client."""
+    """After the server has served the well-behaved client. If it has never deferred that client, the steps
+    aren't sent at all: it needs no waiting, and a failure could be due to the extra client."""
     AGAIN_IF_DEFERRED = enum.auto()
     """Immediately, and again when the server is ready if it has deferred a client."""
 
@@ -32,23 +33,30 @@ class Sender:
     timing: Timing
     start_timeout: float
     run: Run
-    memory_key: Hashable
-    """In `run.memory` if the server always defers the user's probe."""
+    program: str
+    """Identifies the server in `run.memory`."""
     count: int = field(default=0, init=False)
     has_repeated_deferred_steps: bool = field(default=False, init=False)
+
+    @property
+    def _always_deferred_key(self) -> Hashable:
+        return "probe is always deferred", self.program
+
+    @property
+    def _slow_start_key(self) -> Hashable:
+        return "starts slowly", self.program
 
     def attack(self) -> str:
         """Like `fuzzing.attack`, but wait for a server that is starting."""
         __tracebackhide__ = True
         if self.timing is Timing.WHEN_READY:
-            text = self._wait(self.start_timeout)
-            if text != SERVED:
-                return text
-            return self._send_to_ready_server()
+            return self._probe_and_send()
 
         verdict, is_refused = self._send(self.start_timeout)
-        is_deferred = verdict.is_premature and self.memory_key not in self.run.memory
-        text = self._wait(self.run.timeout) if is_deferred else verdict.text
+        may_be_starting = self.timing is Timing.AGAIN_IF_DEFERRED or self._slow_start_key in self.run.memory
+        is_always_deferred = self._always_deferred_key in self.run.memory
+        is_deferred = verdict.is_premature and may_be_starting and not is_always_deferred
+        text = self._wait() if is_deferred else verdict.text
         if text != SERVED:
             return text
         if is_refused:
@@ -57,6 +65,18 @@ class Sender:
             self.has_repeated_deferred_steps = True
             return self._send_to_ready_server()
         return SERVED
+
+    def _probe_and_send(self) -> str:
+        __tracebackhide__ = True
+        if self.count:
+            return self._send_to_ready_server()
+        verdict = probe_once(self.address, self.steps, self.start_timeout, self.probe)
+        if verdict.is_premature:
+            self.run.memory[self._slow_start_key] = True
+            verdict = wait_until_ready(self.address, self.steps, self.start_timeout, self.probe)
+        if verdict.text != SERVED or self._slow_start_key not in self.run.memory:
+            return verdict.text
+        return self._send_to_ready_server()
 
     def _send_to_ready_server(self) -> str:
         __tracebackhide__ = True
@@ -80,12 +100,10 @@ class Sender:
             self.count += 1
         return verdict, is_refused
 
-    def _wait(self, timeout: float) -> str:
+    def _wait(self) -> str:
         """Wait until the server is ready, and return what has happened to the well-behaved client."""
-        if self.memory_key in self.run.memory:
-            return SERVED
-        verdict = wait_until_ready(self.address, self.steps, timeout, self.probe)
+        verdict = wait_until_ready(self.address, self.steps, self.run.timeout, self.probe)
         # Any response to the user's probe counts as success. If it is always TRY_AGAIN, only one case waits.
         if verdict.text == SERVED and verdict.is_premature:
-            self.run.memory[self.memory_key] = True
+            self.run.memory[self._always_deferred_key] = True
         return verdict.text

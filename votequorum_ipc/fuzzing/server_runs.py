@@ -5,8 +5,8 @@ signal handler of libqb's example, ThreadSanitizer reports an error at every shu
 shutdown with a *baseline*, a run in which only well-behaved clients connect.
 
 We repeat steps that a server has deferred, because it may have been starting. But a ready server can defer a
-request too, as an empty queue does, and has then executed the steps twice. So we confirm a failure that
-follows such a repeat by sending the steps once to a new server.
+request too, as an empty queue does, and has then executed the steps twice. The leak check repeats them too.
+So we confirm a failure that follows a repeat by sending the steps once to a new server.
 """
 
 from __future__ import annotations
@@ -73,7 +73,8 @@ class Failure:
     is_only_status: bool = False
     """True if the only sign is an unusual exit status, which may be this server's response to SIGTERM."""
     needs_confirmation: bool = False
-    """True if the failure may only be due to the repeat of deferred steps."""
+    """True if the failure may only be due to a repeat of the steps."""
+    is_leak: bool = False
 
 
 @dataclass
@@ -88,26 +89,33 @@ class ServerCheck:
     check_shutdown: bool
     failed_baseline: Failure | None = None
     """Set if we have ignored a failed shutdown, because the baseline fails too."""
+    unconfirmed: Failure | None = None
+    """A failure that only occurred when the steps were repeated."""
 
     def run(self, steps: Sequence[Step], run: Run) -> Failure | None:
         """Run the steps against a new server. Return None if it has passed."""
         __tracebackhide__ = True
-        failure = self._run_and_compare(steps, run, Timing.AGAIN_IF_DEFERRED)
+        failure = self._run_and_compare(steps, run, Timing.AGAIN_IF_DEFERRED, check_leaks=self.check_leaks)
         if failure is None or not failure.needs_confirmation:
             return failure
         try:
-            confirmed = self._run_and_compare(steps, run, Timing.WHEN_READY)
-            # The probe hides a bug in the server's first request.
-            return confirmed or self._run_and_compare(steps, run, Timing.IMMEDIATELY)
+            # Waiting until the server is ready takes a probe, which hides a bug in its first request.
+            for timing in (Timing.WHEN_READY, Timing.IMMEDIATELY):
+                if confirmed := self._run_and_compare(steps, run, timing, check_leaks=failure.is_leak):
+                    return confirmed
         except (RuntimeError, TimeoutError):
             # For example, the crash has left a lock file behind.
             return failure
+        self.unconfirmed = failure
+        return None
 
-    def _run_and_compare(self, steps: Sequence[Step], run: Run, timing: Timing) -> Failure | None:
+    def _run_and_compare(
+        self, steps: Sequence[Step], run: Run, timing: Timing, *, check_leaks: bool
+    ) -> Failure | None:
         """Run the steps against a new server, and ignore a failed shutdown that the baseline has too."""
         __tracebackhide__ = True
         services = sorted({step.service for step in steps if isinstance(step, Connect)})
-        failure = self._run_once(services, steps, run, timing, check_leaks=self.check_leaks)
+        failure = self._run_once(services, steps, run, timing, check_leaks=check_leaks)
         key = ("baseline", repr(self.command))
         if failure is None:
             if run.memory.get(key) is not None:
@@ -138,7 +146,9 @@ class ServerCheck:
         # Without symbols, a sanitizer would report errors that the user has suppressed.
         baseline_run = Run(self.timeout, is_reported=True, memory=run.memory, grace=run.grace)
         try:
-            return self._run_once(services, connects[:1], baseline_run, Timing.IMMEDIATELY, check_leaks=False)
+            return self._run_once(
+                services, connects[:1], baseline_run, Timing.AGAIN_IF_DEFERRED, check_leaks=False
+            )
         except (RuntimeError, TimeoutError) as error:
             # For example, the first run has left a lock file behind.
             return Failure(str(error), "no baseline", "")
@@ -148,8 +158,7 @@ class ServerCheck:
     ) -> Failure | None:
         __tracebackhide__ = True
         environment = sanitizer_environment(symbolize=run.is_reported)
-        key = ("probe is always deferred", repr(self.command))
-        sender = Sender(self.address, steps, self.probe, timing, self.timeout, run, key)
+        sender = Sender(self.address, steps, self.probe, timing, self.timeout, run, repr(self.command))
         with started_server(self.command, self.address, services or None, environment) as (process, output):
             server = _Server(self.command, process, output, run)
             before = held_resources(process.pid) if check_leaks else None
@@ -167,7 +176,9 @@ class ServerCheck:
                     leaking = server.failure(
                         f"leaks with each attack: {amounts}", kind=", ".join(sorted(leak))
                     )
-                    return replace(leaking, needs_confirmation=sender.has_repeated_deferred_steps)
+                    return replace(
+                        leaking, is_leak=True, needs_confirmation=sender.has_repeated_deferred_steps
+                    )
             failure = server.inspect() if verdict == SERVED else server.diagnose(verdict)
             if failure is None and self.check_shutdown:
                 failure = server.stop()
@@ -177,7 +188,7 @@ class ServerCheck:
         return replace(
             failure,
             description=f"{failure.description} after the steps were sent {sender.count} times",
-            needs_confirmation=sender.has_repeated_deferred_steps,
+            needs_confirmation=True,
         )
 
 

@@ -38,7 +38,7 @@ static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static atomic_int has_counted;
 static volatile int counter, size = 8, large = 0x7fffffff;
 static char *volatile cache;
-static int was_triggered, has_served, refusals, deferrals, clients, queued;
+static int was_triggered, has_served, refusals, deferrals, clients, queued, has_lost_client;
 
 static int setting(const char *name, int fallback) {
     return getenv(name) ? atoi(getenv(name)) : fallback;
@@ -123,6 +123,7 @@ static void opened(qb_ipcs_connection_t *client) {
 
 static int32_t closed(qb_ipcs_connection_t *client) {
     clients--;
+    has_lost_client = 1;
     return 0;
 }
 
@@ -134,6 +135,7 @@ static int32_t serve(qb_ipcs_connection_t *client, void *data, size_t length) {
     if (deferrals++ < setting("DEFERRALS", 0)) response[4] = setting("DEFERRAL", 6);
     else if (id == SETEXPECTED && ++queued > setting("QUEUE", 0)) trigger();
     else if (id == SETVOTES && getenv("QUEUE")) response[4] = -EAGAIN;
+    if (id == SETVOTES && IS(bug, "later-client") && has_lost_client) abort();
     if (id == SETVOTES && IS(bug, "first-pop") && !has_served) free(cache);
     if (getenv("LOG") && !has_served) open("/dev/null", O_WRONLY);
     has_served = 1;
