@@ -142,7 +142,7 @@ def answered_after_a_minute(
     async def ask(connection: Connection) -> None:
         before = current_time()
         assert number_in(await connection.request(request(DEFERRED, 1), deferred=True)) == 1
-        assert MINUTE <= current_time() - before < MINUTE + 1
+        assert MINUTE <= round(current_time() - before, 6) < MINUTE + 1
 
     async def answer_later() -> None:
         while not byte_was_seen_read():
