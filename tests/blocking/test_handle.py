@@ -362,5 +362,15 @@ def test_closed_iterator_leaves_events(any_shm_daemon):
         vq.trackstart()
         with contextlib.closing(vq.events(timeout=DEADLINE)) as events:
             assert isinstance(next(events), NodelistNotification)
-        assert list(events) == []
         assert isinstance(vq.next_event(timeout=DEADLINE), QuorumNotification)
+
+
+def test_iterator_survives_abandoned_generator(any_shm_daemon):
+    def forward():
+        yield from events
+
+    with Votequorum.initialize() as vq:
+        vq.trackstart()
+        events = vq.events(timeout=DEADLINE)
+        assert isinstance(next(forward()), NodelistNotification)
+        assert isinstance(next(forward()), QuorumNotification)

@@ -113,8 +113,8 @@ class Handle(Generic[EventT]):
         one of its methods is running. The rest of the time, the daemon queues them, first in a 12 KiB ring
         and then in its own memory.
 
-        The iterator works with `contextlib.closing`. Its `close` method only ends the iteration: the handle
-        stays open, and keeps its unread events.
+        The iterator works with `contextlib.closing`. Its `close` method has no effect: the handle stays open
+        and keeps its unread events, and the iterator can still be used.
 
         Args:
             timeout: The maximum time to wait for each event, in seconds.
@@ -222,16 +222,16 @@ class _EventIterator(Iterator[EventT]):
     def __init__(self, handle: Handle[EventT], timeout: float | None) -> None:
         self._handle = handle
         self._timeout = timeout
-        self._is_closed = False
 
     def __next__(self) -> EventT:
-        if self._is_closed:
-            raise StopIteration
         return self._handle._take_event(self._next_event, self._timeout)
 
     def close(self) -> None:
-        """End the iteration."""
-        self._is_closed = True
+        """Support `contextlib.closing`. The iterator holds no resources or events, so it stays usable.
+
+        `yield from` also calls this when its generator is abandoned. If that ended the iteration, a later
+        loop over the same iterator would silently miss all events.
+        """
 
     async def _next_event(self) -> EventT:
         async_handle = self._handle._handle
