@@ -347,8 +347,17 @@ async def test_closed_iterator_leaves_events(tracked):
     await change(handle, 2, 3)
     async with contextlib.aclosing(handle.events()) as events:
         first = await anext(events)
-    assert [event async for event in events] == []
     assert [first, await anext(handle.events())] == votes(2, 3)
+
+
+@all_backends()
+async def test_iterator_survives_aclose(tracked):
+    """Helpers such as `asyncstdlib.islice` close any iterator that has `aclose`."""
+    handle, _ = tracked
+    await change(handle, 2)
+    events = handle.events()
+    await events.aclose()
+    assert [await anext(events, None)] == votes(2)
 
 
 async def test_cancelled_aclosing_keeps_event(any_shm_daemon):

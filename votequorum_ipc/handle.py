@@ -211,8 +211,8 @@ class Handle(Generic[EventT]):
         needs to see every event, give each task its own handle. Iterating before `trackstart` emits a
         warning, because no event would ever arrive.
 
-        The iterator works with `contextlib.aclosing`. Its `aclose` method only ends the iteration: the handle
-        stays open, and keeps its unread events.
+        The iterator works with `contextlib.aclosing`. Its `aclose` method has no effect: the handle stays
+        open and keeps its unread events, and the iterator can still be used.
 
         The handle only receives events while a task is waiting on it, either for an event or for a response.
         At other times the daemon holds the events, first in a 12 KiB ring and then in its own memory.
@@ -530,11 +530,8 @@ def event_decoder(
 class _EventIterator(AsyncIterator[EventT]):
     def __init__(self, handle: Handle[EventT]) -> None:
         self._handle = handle
-        self._is_closed = False
 
     async def __anext__(self) -> EventT:
-        if self._is_closed:
-            raise StopAsyncIteration
         try:
             self._handle._start_iteration_step()
             return await self._handle.next_event()
@@ -542,8 +539,11 @@ class _EventIterator(AsyncIterator[EventT]):
             self._handle._is_iterated = False
 
     async def aclose(self) -> None:
-        """End the iteration. This is not a checkpoint, so that a block can't lose the event it has taken."""
-        self._is_closed = True
+        """Support `contextlib.aclosing`. The iterator holds no resources or events, so it stays usable.
+
+        Helpers such as `asyncstdlib.islice` also call this, and the program may iterate again afterwards.
+        This is not a checkpoint, so that a block can't lose the event that it has taken.
+        """
 
 
 def _dispatch_mode(flags: DispatchFlags) -> tuple[bool, bool]:
