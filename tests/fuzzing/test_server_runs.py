@@ -11,7 +11,7 @@ import warnings
 from pathlib import Path
 
 import pytest
-from hypothesis import Phase, given, settings
+from hypothesis import Phase, example, given, settings
 from hypothesis import strategies as st
 
 from harness.config import Config
@@ -202,12 +202,23 @@ POP = SLOW
 PUSH = TRIGGER
 
 
+def check_generated(command, steps, **options):
+    """Check the steps as a case that hypothesis has generated."""
+
+    @settings(few, max_examples=1)
+    @given(st.just(steps))
+    def check(case):
+        check_server(command, ADDRESS, case, **options)
+
+    check()
+
+
 @pytest.mark.parametrize("probe", [None, GETINFO.data], ids=["default", "custom"])
 @pytest.mark.parametrize("bug", ["crash", "undefined", "double-free"])
 def test_queue_fails_only_if_steps_overflow_it(server, shown, bug, probe):
     """The pop's -EAGAIN looks like the response of a server that is starting."""
     command = ["env", "QUEUE=2", *server(bug)]
-    check_server(command, ADDRESS, (CONNECT, POP, PUSH, PUSH), probe=probe)
+    check_generated(command, (CONNECT, POP, PUSH, PUSH), probe=probe)
     assert " times" not in report_of(command, (CONNECT, POP, PUSH, PUSH, PUSH), probe=probe)
 
 
@@ -236,17 +247,38 @@ def test_queue_shrinks_to_reproducible_steps(server, shown):
 @pytest.mark.slow
 def test_leak_that_needs_repeated_steps_passes(server, shown):
     command = ["env", "QUEUE=1", *server("file-leak")]
-    check_server(command, ADDRESS, (CONNECT, POP, PUSH), check_leaks=True, timeout=1)
+    check_generated(command, (CONNECT, POP, PUSH), check_leaks=True, timeout=1)
 
 
 def test_bug_in_deferred_first_request_fails(server):
     """The failure only shows at shutdown, and a probe before the steps would prevent it."""
-    assert "double-free" in report_of(["env", "QUEUE=2", *server("first-pop")], (CONNECT, POP))
+    report = report_of(["env", "QUEUE=2", *server("first-pop")], (CONNECT, POP))
+    assert "double-free" in report
+    assert "repeated" not in report
+
+
+def test_failure_after_warm_up_is_confirmed(server):
+    """The probe doesn't notice this start."""
+    with pytest.raises(ProgramFailed, match="SIGABRT"):
+        check_generated(["env", "WARM_UP=40", *server("crash")], HOSTILE)
+
+
+def test_pinned_case_fails_after_repeat(server):
+    """Version 0.3.6 reported such cases, and they must keep detecting their bugs."""
+
+    @settings(few, phases=[Phase.explicit])
+    @given(st.just(HARMLESS))
+    @example((CONNECT, POP, PUSH))
+    def check(steps):
+        check_server(["env", "QUEUE=1", *server("crash")], ADDRESS, steps)
+
+    with pytest.raises(ProgramFailed, match=r"SIGABRT .* passes unless the steps are repeated"):
+        check()
 
 
 def test_crash_in_leak_check_only_warns(server, shown):
     command = ["env", "QUEUE=1", "LOG=1", *server("crash")]
-    check_server(command, ADDRESS, (CONNECT, PUSH), check_leaks=True)
+    check_generated(command, (CONNECT, PUSH), check_leaks=True)
     [warning] = shown
     assert "SIGABRT after the steps were sent 2 times, but passes" in str(warning)
     assert " times" not in report_of(command, (CONNECT, PUSH, PUSH), check_leaks=True)
@@ -254,7 +286,7 @@ def test_crash_in_leak_check_only_warns(server, shown):
 
 def test_confirming_probe_is_no_hidden_step(server, shown):
     """Only a server that has had an earlier client crashes."""
-    check_server(["env", "QUEUE=0", *server("later-client")], ADDRESS, (CONNECT, POP))
+    check_generated(["env", "QUEUE=0", *server("later-client")], (CONNECT, POP))
     assert len(shown) == 1
 
 

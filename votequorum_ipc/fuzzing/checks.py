@@ -87,8 +87,9 @@ def check_server(
     A server that is starting may refuse connections with EAGAIN, or respond with TRY_AGAIN or `-EAGAIN`, for
     up to `timeout`. We retry the first connection. After such a response, we wait until the probe gets a
     different one, and repeat the steps once. A failure after this repeat, or after that of `check_leaks`,
-    only counts if the steps also fail when they are sent once to a new server. Otherwise, the check passes
-    with a `RuntimeWarning`. If no new server starts, the report says how often the steps were sent.
+    is confirmed by sending the steps once to a new server. If that server passes, a case that hypothesis has
+    generated only gives a `RuntimeWarning`. Any other case, such as an `@example`, fails, and the report says
+    that it needs the repeat. If no new server starts, the report says how often the steps were sent.
 
     The check also fails if the server's output contains a sanitizer's report, from any thread or child
     process. To accept a sanitizer's reports, set `halt_on_error=0` in its variable, such as `UBSAN_OPTIONS`.
@@ -139,12 +140,8 @@ def check_server(
 
     run_case(command, steps, timeout, check)
     _warn_if_shutdown_is_unchecked(server)
-    _warn_if_unconfirmed(server)
-
-
-def _warn_if_unconfirmed(server: ServerCheck) -> None:
     if server.unconfirmed is not None:
-        _warn(server.command, f"{server.unconfirmed.description}, but passes if the steps are sent once")
+        _warn(command, server.unconfirmed.description)
 
 
 def _warn_if_shutdown_is_unchecked(server: ServerCheck) -> None:

@@ -55,6 +55,8 @@ class Run:
     timeout: float
     is_reported: bool
     """False if this run is an intermediate attempt at shrinking, which hypothesis won't print."""
+    is_final: bool = False
+    """True if a failure won't be shrunk any further: hypothesis has finished, or didn't generate the case."""
     is_partly_shrunk: bool = False
     """True if this is the final run, and the deadline has stopped the shrinking."""
     timed_out: bool = False
@@ -147,6 +149,7 @@ class Search:
             run = Run(
                 timeout,
                 is_reported=True,
+                is_final=True,
                 is_partly_shrunk=is_partly_shrunk,
                 memory=self._memory,
                 grace=LONG_GRACE,
@@ -210,7 +213,7 @@ def run_case(command: object, case: object, timeout: float, check: Callable[[Run
     __tracebackhide__ = True
     test_case = current_case()
     if test_case is None:
-        return check(Run(timeout, is_reported=True))
+        return check(Run(timeout, is_reported=True, is_final=True))
     search = _searches.get(threading.get_ident())
     if search is None or search.test_case.runner is not test_case.runner:
         search = _searches[threading.get_ident()] = Search(test_case)

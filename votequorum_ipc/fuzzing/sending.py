@@ -3,19 +3,24 @@
 from __future__ import annotations
 
 import enum
+import time
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass, field
+from typing import Final
 
 from ..strategies.steps import HONEST_SIZE, Connect, Step
 from .attacker import SERVED, Attacker, Verdict, attack_with, probe_once, wait_until_ready
 from .runs import Run
 
+_START_DELAY: Final = 0.05
+"""Seconds to allow for a start that is so short that a probe can miss it."""
+
 
 class Timing(enum.Enum):
     """When the steps are sent."""
 
-    IMMEDIATELY = enum.auto()
-    """As soon as the server accepts a connection, so that they include its first request."""
+    AFTER_DELAY = enum.auto()
+    """After `_START_DELAY` and without a probe, so that they include the server's first request."""
     WHEN_READY = enum.auto()
     """After the server has served the well-behaved client. If it has never deferred that client, the steps
     aren't sent at all: it needs no waiting, and a failure could be due to the extra client."""
@@ -51,6 +56,8 @@ class Sender:
         __tracebackhide__ = True
         if self.timing is Timing.WHEN_READY:
             return self._probe_and_send()
+        if self.timing is Timing.AFTER_DELAY:
+            time.sleep(_START_DELAY)
 
         verdict, is_refused = self._send(self.start_timeout)
         may_be_starting = self.timing is Timing.AGAIN_IF_DEFERRED or self._slow_start_key in self.run.memory

@@ -6,7 +6,8 @@ shutdown with a *baseline*, a run in which only well-behaved clients connect.
 
 We repeat steps that a server has deferred, because it may have been starting. But a ready server can defer a
 request too, as an empty queue does, and has then executed the steps twice. The leak check repeats them too.
-So we confirm a failure that follows a repeat by sending the steps once to a new server.
+So we confirm a failure that follows a repeat by sending the steps once to a new server. If that passes,
+we hide the failure from hypothesis's search, which would otherwise shrink towards steps that need the repeat.
 """
 
 from __future__ import annotations
@@ -90,7 +91,7 @@ class ServerCheck:
     failed_baseline: Failure | None = None
     """Set if we have ignored a failed shutdown, because the baseline fails too."""
     unconfirmed: Failure | None = None
-    """A failure that only occurred when the steps were repeated."""
+    """Set if we have ignored a failure, because it only occurred when the steps were repeated."""
 
     def run(self, steps: Sequence[Step], run: Run) -> Failure | None:
         """Run the steps against a new server. Return None if it has passed."""
@@ -100,11 +101,15 @@ class ServerCheck:
             return failure
         try:
             # Waiting until the server is ready takes a probe, which hides a bug in its first request.
-            for timing in (Timing.WHEN_READY, Timing.IMMEDIATELY):
+            for timing in (Timing.WHEN_READY, Timing.AFTER_DELAY):
                 if confirmed := self._run_and_compare(steps, run, timing, check_leaks=failure.is_leak):
                     return confirmed
         except (RuntimeError, TimeoutError):
             # For example, the crash has left a lock file behind.
+            return failure
+        description = f"{failure.description}, but passes unless the steps are repeated"
+        failure = replace(failure, description=description)
+        if run.is_final:
             return failure
         self.unconfirmed = failure
         return None

@@ -7,7 +7,8 @@
  * In the environment, REFUSALS and DEFERRALS are the numbers of connections and requests that it rejects while it
  * starts. DEFERRAL replaces the error code TRY_AGAIN, and SOCKET selects the socket transport. With BLOCKS, the
  * worker blocks before each job. With QUEUE, setvotes responds with -EAGAIN, like a pop from an empty queue, and
- * setexpected only triggers the bug after that many calls. With LOG, the first request opens a file.
+ * setexpected only triggers the bug after that many calls. With LOG, the first request opens a file. With WARM_UP,
+ * setexpected responds with -EAGAIN in the first that many milliseconds, and only once they have passed.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -39,6 +40,7 @@ static atomic_int has_counted;
 static volatile int counter, size = 8, large = 0x7fffffff;
 static char *volatile cache;
 static int was_triggered, has_served, refusals, deferrals, clients, queued, has_lost_client;
+static long ready_at;
 
 static int setting(const char *name, int fallback) {
     return getenv(name) ? atoi(getenv(name)) : fallback;
@@ -127,12 +129,27 @@ static int32_t closed(qb_ipcs_connection_t *client) {
     return 0;
 }
 
+static long milliseconds(void) {
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
+
+/* Returns whether it had to wait. */
+static int finish_warm_up(void) {
+    long remaining = ready_at - milliseconds();
+    if (remaining <= 0) return 0;
+    poll(NULL, 0, remaining);
+    return 1;
+}
+
 static int32_t serve(qb_ipcs_connection_t *client, void *data, size_t length) {
     int32_t id, response[80] = {[2] = sizeof response, [4] = 1};
     memcpy(&id, data, sizeof id);
     response[0] = id == GETINFO;
     if (id != GETINFO) response[2] = sizeof(struct qb_ipc_response_header);
     if (deferrals++ < setting("DEFERRALS", 0)) response[4] = setting("DEFERRAL", 6);
+    else if (id == SETEXPECTED && finish_warm_up()) response[4] = -EAGAIN;
     else if (id == SETEXPECTED && ++queued > setting("QUEUE", 0)) trigger();
     else if (id == SETVOTES && getenv("QUEUE")) response[4] = -EAGAIN;
     if (id == SETVOTES && IS(bug, "later-client") && has_lost_client) abort();
@@ -187,6 +204,7 @@ int main(int argc, char **argv) {
     worker = argv[2];
     bug = argv[3];
     stop = argv[4];
+    ready_at = milliseconds() + setting("WARM_UP", 0);
     cache = malloc(size);
     signal(SIGPIPE, SIG_IGN);
     signal(SIGCHLD, SIG_IGN);
