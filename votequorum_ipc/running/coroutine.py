@@ -70,8 +70,8 @@ async def run_while_quorate(
     Unless `watchdog` is false, there are two cases in which this process prints a traceback to stderr and is
     then killed with SIGKILL:
 
-    - `work` takes more than `stop_within` seconds to finish after it is cancelled. The other nodes may have
-      taken over by then.
+    - `work` takes more than `stop_within` seconds to finish after this function has cancelled it. The other
+      nodes may have taken over by then.
     - The event loop is blocked for longer than a normal failover plus `stop_within` (about 18 s in total by
       default), even while the node is quorate.
 
