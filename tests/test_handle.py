@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gc
 import select
+import weakref
 from collections.abc import AsyncIterator
 
 import pytest
@@ -25,6 +27,7 @@ from votequorum_ipc import (
     TrackFlags,
     TryAgain,
     Votequorum,
+    blocking,
 )
 from votequorum_ipc._runtime.backend import checkpoint, current, move_on_after
 
@@ -311,6 +314,34 @@ async def dispatch_past_task(start, released):
 async def test_dispatch_ignores_asyncio_task(any_shm_daemon):
     async with asyncio.TaskGroup() as group:
         await dispatch_past_task(lambda function: group.create_task(function()), asyncio.Event())
+
+
+@pytest.mark.parametrize("client", ["async", "blocking"])
+@all_backends(without={"blocking": TASKS, "trio": "a nursery holds its tasks"}, uvloop=True)
+async def test_callback_task_is_kept_until_done(any_shm_daemon, client):
+    """Nothing else refers to the task or to the event that it waits for, not even the handle."""
+    tasks = weakref.WeakSet()
+
+    def start_task(event):
+        task = asyncio.create_task(asyncio.Event().wait())
+        tasks.add(task)
+        return task
+
+    if client == "async":
+        async with Votequorum.initialize(nodelist_notify=start_task) as handle:
+            await handle.trackstart()
+            await handle.dispatch(DispatchFlags.ONE)
+    else:
+        with blocking.Votequorum.initialize(nodelist_notify=start_task) as handle:
+            handle.trackstart()
+            handle.dispatch(DispatchFlags.ONE)
+    del handle
+    await settled()
+    gc.collect()
+    assert [task.cancel() for task in tasks] == [True]
+    await settled()
+    gc.collect()
+    assert not tasks
 
 
 @all_backends(without={"blocking": TASKS})

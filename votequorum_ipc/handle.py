@@ -14,7 +14,7 @@ import inspect
 import threading
 import warnings
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, Self, TypeGuard, TypeVar, cast
 
 from ._runtime.backend import can_wait, checkpoint, checkpoint_after_close
 from ._runtime.backend_protocol import INFINITY
@@ -37,6 +37,8 @@ from .wire.call import Call
 from .wire.header import CS_OK, message_id, reply_error
 
 if TYPE_CHECKING:
+    import asyncio
+
     from .wire._typed import Message
 
 EventT = TypeVar("EventT")
@@ -62,6 +64,10 @@ _DISPATCH_MODES: Final = {
     DispatchFlags.ONE_NONBLOCKING: (False, True),
 }
 """For each flag: whether `dispatch` waits for events, and whether it stops after the first one."""
+
+_callback_tasks: Final[set[asyncio.Task[Any]]] = set()
+"""The unfinished tasks that callbacks have returned. asyncio only holds weak references to its tasks, and
+these may outlive their handle."""
 
 
 class _PutBack(bytes):
@@ -297,7 +303,8 @@ class Handle(Generic[EventT]):
 
         Callbacks run one at a time. If a callback returns a coroutine or a future, this method awaits it
         before it dispatches the next event. It doesn't wait for a task, such as the result of asyncio's
-        `create_task` or anyio's `start_soon`. Exceptions from callbacks propagate.
+        `create_task` or anyio's `start_soon`, but keeps it from being garbage collected while it runs.
+        Exceptions from callbacks propagate.
 
         An event without a callback counts as dispatched, and is dropped. If another task finalizes the handle
         while this call is waiting, the call returns.
@@ -557,20 +564,32 @@ def _is_awaited(result: object) -> bool:
     """A task is awaitable too, but a callback starts one so that `dispatch` can continue."""
     if not inspect.isawaitable(result):
         return False
-    is_asyncio_task = hasattr(type(result), "get_coro")
     is_anyio_task = type(result).__name__ == "TaskHandle"
-    return not (is_asyncio_task or is_anyio_task)
+    return not (_is_asyncio_task(result) or is_anyio_task)
+
+
+def _is_asyncio_task(result: object) -> TypeGuard[asyncio.Task[Any]]:
+    return hasattr(type(result), "get_coro") and inspect.isawaitable(result)
+
+
+def _keep_until_done(task: asyncio.Task[Any]) -> None:
+    if task not in _callback_tasks and not task.done():
+        _callback_tasks.add(task)
+        task.add_done_callback(_callback_tasks.discard)
 
 
 def _run_callback(callback: Callback | None, event: object) -> object:
     if callback is None:
         return None
     try:
-        return callback(event)
+        result = callback(event)
     except TypeError as error:
         if error.__traceback__ is not None and error.__traceback__.tb_next is None:
             error.add_note("a callback takes one argument: the event object")
         raise
+    if result is not None and _is_asyncio_task(result):
+        _keep_until_done(result)
+    return result
 
 
 def warn(text: str) -> None:
