@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import ctypes
+import math
 from collections import UserString
+from unittest import mock
 
 import pytest
 import trio
@@ -150,6 +152,31 @@ async def test_cancelled_mcast_is_not_reported_lost(monkeypatch, is_sent):
             await cpg.mcast(b"a")
         await cpg.mcast(b"b")
         await cpg.mcast(b"a")
+
+
+async def test_expired_mcast_causes_no_false_loss():
+    """A cancelled trio task yields before it raises, and a later message can come back meanwhile."""
+
+    async def send_expired():
+        with trio.move_on_after(0):
+            await cpg.mcast(b"expired")
+
+    async def send_and_receive():
+        await cpg.mcast(b"sent")
+        assert await next_message(cpg) == b"sent"
+
+    async def yield_slowly_if_cancelled():
+        if trio.current_effective_deadline() == -math.inf:
+            with trio.CancelScope(shield=True):
+                await send_and_receive()
+        await trio.lowlevel.checkpoint_if_cancelled()
+
+    async with simulated_member() as cpg:
+        await send_expired()
+        with mock.patch.object(cpg.connection._backend, "checkpoint_if_cancelled", yield_slowly_if_cancelled):
+            await send_expired()
+        await send_and_receive()
+        await cpg.finalize()
 
 
 def test_failed_send_is_not_reported_as_lost_message():

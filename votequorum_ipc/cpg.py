@@ -362,8 +362,8 @@ class Cpg(Handle[CpgEvent]):
     async def leave(self) -> None:
         """Leave the group (cpg_leave(3)). The next `CpgConfchg` lists this process in `left`.
 
-        Pending `mcast` calls send their messages first, and later ones raise `NotExist`. If this call is
-        cancelled, call `leave` again to finish leaving. To rejoin, initialize a new handle.
+        Pending `mcast` calls send their messages first. Later ones raise `NotExist`, even if this call is
+        cancelled. In that case, call `leave` again to finish leaving. To rejoin, initialize a new handle.
 
         Raises:
             NotExist: This handle is not in a group.
@@ -371,8 +371,10 @@ class Cpg(Handle[CpgEvent]):
         if self._group is None or self._has_left:
             raise NotExist(_HINTS["leave NOT_EXIST"])
         call = Call(wire.LEAVE, wire.LEAVE_RESPONSE, group_name=self._group, pid=self._pid)
-        await self._order.run(self._order.hold)
+        # corosync silently drops a message that follows a leave request, so we refuse new `mcast` calls, and
+        # wait for the pending ones.
         self._leave_requested = True
+        await self._order.run(self._order.hold)
         try:
             await self._retry(self._call, call)
         except NotExist:
@@ -433,7 +435,11 @@ class Cpg(Handle[CpgEvent]):
         as an event. If the call is cancelled, the message is either delivered in full or not at all.
 
         Concurrent calls send their messages in the order in which the calls began, so a small message waits
-        for an earlier large one.
+        for an earlier large one. A message of about 1 MiB or more starts over whenever the group changes, so
+        send it with a timeout.
+
+        With the socket transport and `net.core.wmem_max` below 1 MiB, wait for the first `CpgConfchg` before
+        you send. Otherwise, programs that connect concurrently can overfill corosync's send queue.
 
         Args:
             message: A bytes-like object, an object with a `__bytes__` method, or a sequence of ints.
@@ -447,6 +453,8 @@ class Cpg(Handle[CpgEvent]):
         """
         if self._finalized:
             await checkpoint()  # A loop that retries the call must be cancellable.
+        if self.member is None or self._leave_requested:
+            raise NotExist("this handle is not in a group; call join first")
         self._check_can_send()
         buffer = as_buffer(message, "message")
         size = buffer_size(buffer, "message")
@@ -513,16 +521,16 @@ class Cpg(Handle[CpgEvent]):
         return reply_error(response) != CsErrorCode.TRY_AGAIN
 
     def _check_can_send(self) -> None:
-        # corosync silently drops a message that follows a leave request, and may never read one that follows
-        # a finalize request.
-        if self.member is None or self._leave_requested:
-            raise NotExist("this handle is not in a group; call join first")
+        # corosync may never read a message that follows a finalize request.
         if self._finalized:
             raise BadHandle("this handle has been finalized")
 
     async def _send_message(self, turn: Turn, request: bytes, message: bytes) -> None:
         await self._order.wait(turn)
         self._check_can_send()
+        # A cancelled trio task yields before it raises. If that happened in `send`, later messages could come
+        # back while we still expect this one.
+        await self._connection._check_connected()
         number = self._echoes.expect(message)
         try:
             await self._connection.send(request, refuse_if_paused=True)

@@ -84,8 +84,8 @@ class Cpg(Handle[CpgEvent]):
     def leave(self, *, timeout: float | None = None) -> None:
         """Leave the group (cpg_leave(3)). The next `CpgConfchg` lists this process in `left`.
 
-        Pending `mcast` calls send their messages first, and later ones raise `NotExist`. If this call is
-        cancelled, call `leave` again to finish leaving. To rejoin, initialize a new handle.
+        Pending `mcast` calls send their messages first. Later ones raise `NotExist`, even if this call is
+        cancelled. In that case, call `leave` again to finish leaving. To rejoin, initialize a new handle.
 
         Raises:
             NotExist: This handle is not in a group.
@@ -119,7 +119,11 @@ class Cpg(Handle[CpgEvent]):
         as an event. If the call is cancelled, the message is either delivered in full or not at all.
 
         Concurrent calls send their messages in the order in which the calls began, so a small message waits
-        for an earlier large one.
+        for an earlier large one. A message of about 1 MiB or more starts over whenever the group changes, so
+        send it with a timeout.
+
+        With the socket transport and `net.core.wmem_max` below 1 MiB, wait for the first `CpgConfchg` before
+        you send. Otherwise, programs that connect concurrently can overfill corosync's send queue.
 
         Args:
             message: A bytes-like object, an object with a `__bytes__` method, or a sequence of ints.
