@@ -12,7 +12,7 @@ import contextlib
 import dataclasses
 import itertools
 import numbers
-from collections import UserString
+from collections import Counter, UserString
 from collections.abc import Callable, Collection, Sequence
 from typing import Any, Final, TypeVar, cast
 
@@ -92,13 +92,17 @@ _HINTS: Final = {
 }
 
 
+class _ListedKeys(list[str]):
+    """The keys that `items` passes to `get_all`. Any write that is still waiting began after `items`."""
+
+
 class Cmap(Handle[KeyChange]):
     """A connection to the local daemon's cmap service.
 
     Concurrency, cancellation and the common errors are the same as for `Votequorum`. Calls block while the
     cluster is synchronizing. Calls that change a key or a tracker take effect in the order in which they
-    began, and wait for earlier calls of `keys` and `items` to list the keys. A read doesn't wait, so it can
-    overtake such a call.
+    began, and wait for earlier calls of `keys` and `items` to list the keys. A read sees earlier changes to
+    its keys, and only waits for its turn if one of those changes is waiting.
     """
 
     STARTS_EVENTS = "track_add"
@@ -116,6 +120,8 @@ class Cmap(Handle[KeyChange]):
         self._track_numbers = itertools.count(1)
         self._track_handles: dict[int, int] = {}
         self._order = CallOrder(connection)
+        self._waiting_writes = Counter[str]()
+        """For each key, the number of writes that are waiting for their turn."""
 
     @classmethod
     @connecting
@@ -173,6 +179,15 @@ class Cmap(Handle[KeyChange]):
 
     async def get_typed(self, key: str) -> TypedValue:
         """Return the value of a key together with its type. Raises the same errors as `get`."""
+        await self._wait_for_writes([key])
+        return await self._read(key)
+
+    async def _wait_for_writes(self, keys: Sequence[str]) -> None:
+        """Wait for earlier writes to `keys`. The caller must then send its request without waiting."""
+        if self._waiting_writes and any(_key_name(key) in self._waiting_writes for key in keys):
+            await self._order.run(self._order.wait)
+
+    async def _read(self, key: str) -> TypedValue:
         buffer_size = _INITIAL_BUFFER_SIZE
         for _ in range(_MAX_GET_ATTEMPTS):
             try:
@@ -217,11 +232,13 @@ class Cmap(Handle[KeyChange]):
 
         Keys that are deleted during the call are omitted.
         """
-        return await self.get_all(await self.keys(prefix))
+        return await self.get_all(_ListedKeys(await self.keys(prefix)))
 
     async def get_all(self, keys: Sequence[str]) -> dict[str, Value]:
         """Read several keys in one batch. Keys that do not exist are omitted from the result."""
         calls = [_get(key, _INITIAL_BUFFER_SIZE) for key in keys]
+        if not isinstance(keys, _ListedKeys):
+            await self._wait_for_writes(keys)
         responses = await self._connection.request_all(
             [call.data for call in calls], response_size=wire.GET_RESPONSE.least_size + _INITIAL_BUFFER_SIZE
         )
@@ -234,13 +251,13 @@ class Cmap(Handle[KeyChange]):
     async def _value_from_response(
         self, key: str, call: Call[wire.GetResponse], raw: bytes | CsError
     ) -> Value:
-        """Decode one response in a batch, falling back to `get` if the request must be repeated."""
+        """Decode one response in a batch, and repeat the request if necessary."""
         try:
             if isinstance(raw, CsError):
                 raise raw
             response = self._decoded(call, raw)
         except (InvalidParam, TryAgain):  # The buffer was too small, or flow control was on.
-            return await self.get(key)
+            return (await self._read(key)).value
         return decode_value(response.type, _value_bytes(response))
 
     async def get_or_none(self, key: str) -> Value | None:
@@ -274,7 +291,7 @@ class Cmap(Handle[KeyChange]):
         raw = encode_value(kind, cast(Value, value))
         if len(raw) > VALUE_MAXLEN:
             raise InvalidParam(f"value must be at most {VALUE_MAXLEN} bytes, got {len(raw)}")
-        await self._change(
+        await self._write(
             Call(wire.SET, wire.SET_RESPONSE, key_name=_key_name(key), type=int(kind), value=raw)
         )
 
@@ -285,7 +302,23 @@ class Cmap(Handle[KeyChange]):
             NotExist: The key does not exist.
             Access: The key is read-only.
         """
-        await self._change(Call(wire.DELETE, wire.DELETE_RESPONSE, key_name=_key_name(key)))
+        await self._write(Call(wire.DELETE, wire.DELETE_RESPONSE, key_name=_key_name(key)))
+
+    async def _write(self, call: Call[Any]) -> None:
+        """Like `_change`, for a call that changes a key. Later reads of that key wait for it."""
+        key = call.fields["key_name"]
+
+        async def write_in_turn(turn: Turn) -> None:
+            self._waiting_writes[key] += 1
+            try:
+                await self._order.wait(turn)
+            finally:
+                self._waiting_writes[key] -= 1
+                if not self._waiting_writes[key]:
+                    del self._waiting_writes[key]
+            await self._call(call)
+
+        await self._order.run(write_in_turn)
 
     async def _change(
         self, call: Call[ResponseT], undo: Callable[[ResponseT], Call[Any]] | None = None
@@ -308,9 +341,7 @@ class Cmap(Handle[KeyChange]):
         """
         if not -(1 << 31) <= step < 1 << 31:
             raise InvalidParam(f"step must be an int32, got {step}")
-        await self._change(
-            Call(wire.ADJUST_INT, wire.ADJUST_INT_RESPONSE, key_name=_key_name(key), step=step)
-        )
+        await self._write(Call(wire.ADJUST_INT, wire.ADJUST_INT_RESPONSE, key_name=_key_name(key), step=step))
 
     async def inc(self, key: str) -> None:
         """Increment an integer value (cmap_inc(3)). Raises the same errors as `adjust_int`."""

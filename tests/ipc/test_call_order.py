@@ -26,7 +26,7 @@ from votequorum_ipc import (
     Votequorum,
     blocking,
 )
-from votequorum_ipc._runtime.backend import checkpoint, move_on_after
+from votequorum_ipc._runtime.backend import checkpoint, current, move_on_after
 from votequorum_ipc.ipc.transport import FLOW_CONTROL_PAUSED, FLOW_CONTROL_TRY_AGAIN
 
 KEY = "order.counter"
@@ -48,17 +48,23 @@ class FlowControl:
 
 
 async def run_in_order(*calls, turns=lambda: 0):
-    """Begin each call in its own task, `turns()` loop iterations after the previous one."""
-    unstarted = iter(calls)
+    """Begin each call in its own task, `turns()` loop iterations after the previous one.
+
+    Return the results in the same order.
+    """
+    unstarted = enumerate(calls)
+    results = [None] * len(calls)
 
     async def run_next():  # trio starts tasks in any order
-        await next(unstarted)()
+        index, call = next(unstarted)
+        results[index] = await call()
 
     async with task_group() as group:
         for _ in calls:
             group.start(run_next)
             for _ in range(turns()):
                 await checkpoint()
+    return results
 
 
 async def received_numbers(cpg, count):
@@ -265,6 +271,24 @@ async def test_leave_waits_for_queued_mcast(any_shm_daemon):
         assert await received_numbers(cpg, 1) == [0]
 
 
+@with_tasks
+async def test_cancelled_leave_refuses_later_mcasts(any_shm_daemon):
+    async with member() as cpg, task_group() as group:
+        flow_control = FlowControl(cpg.connection)
+        for message in [numbered(0), numbered(1, WHOLE + 1)]:
+            group.start(cpg.mcast, message)
+            await settled()
+        with move_on_after(0.01) as scope:
+            await cpg.leave()
+        assert scope.cancelled_caught
+        flow_control.level = 0
+        with pytest.raises(NotExist):
+            await cpg.mcast(numbered(2))
+        assert await received_numbers(cpg, 2) == [0, 1]
+        await cpg.leave()
+        assert cpg.member in (await cpg.next_event()).left
+
+
 @pytest.fixture
 def blocking_member(any_shm_daemon):
     with blocking.Cpg.initialize() as cpg:
@@ -289,6 +313,22 @@ def test_threads_mcast_in_order(blocking_member):
             flow_control.level = 0
     cpg.mcast(numbered(8), timeout=DEADLINE)
     assert [int(cpg.next_event(timeout=DEADLINE).message) for _ in range(9)] == list(range(9))
+
+
+def test_timed_out_leave_refuses_later_mcasts(blocking_member):
+    cpg = blocking_member
+    flow_control = FlowControl(cpg._handle.connection)
+    with ThreadPoolExecutor(1) as pool:
+        try:
+            pool.submit(cpg.mcast, numbered(0), timeout=DEADLINE)
+            eventually(lambda: flow_control.reads)
+            with pytest.raises(Timeout):
+                cpg.leave(timeout=0.01)
+        finally:
+            flow_control.level = 0
+    with pytest.raises(NotExist):
+        cpg.mcast(numbered(1), timeout=DEADLINE)
+    assert cpg.next_event(timeout=DEADLINE).message == numbered(0)
 
 
 # --- Cmap ---
@@ -345,6 +385,61 @@ def test_threads_write_in_order_during_listing(counter, any_daemon):
             pool.submit(call, timeout=DEADLINE)
             eventually(lambda waiting=count: len(counter._lock.sleepers) == waiting)
     assert counter.get(KEY) == 1
+
+
+@with_tasks
+@pytest.mark.parametrize("turns", [0, 1])
+async def test_reads_follow_writes_during_listing(counter, turns):
+    async with Cmap.initialize() as cmap:
+        results = await run_in_order(
+            cmap.items,
+            partial(cmap.get, KEY),
+            partial(cmap.inc, KEY),
+            partial(cmap.get, KEY),
+            partial(cmap.inc, KEY),
+            partial(cmap.get_all, ["no.such.key", KEY]),
+            partial(cmap.delete, KEY),
+            partial(cmap.get_or_none, KEY),
+            partial(cmap.set, KEY, "long" * 100),
+            partial(cmap.get_all, [KEY]),
+            turns=lambda: turns,
+        )
+    assert results[0][KEY] == 7
+    assert results[1::2] == [7, 8, {KEY: 9}, None, {KEY: "long" * 100}]
+
+
+def test_thread_reads_write_during_listing(counter, any_daemon):
+    calls = [counter.items, partial(counter.inc, KEY), partial(counter.get, KEY), partial(counter.inc, KEY)]
+    futures = []
+    with ThreadPoolExecutor(4) as pool, any_daemon.frozen():
+        for call in calls:
+            futures.append(pool.submit(call, timeout=DEADLINE))
+            eventually(lambda: len(counter._lock.sleepers) == len(futures))
+    assert futures[0].result()[KEY] == 7
+    assert futures[2].result() == 8
+
+
+@with_tasks
+async def test_unrelated_read_overtakes_listing(counter):
+    """Neither a write to another key nor a cancelled write delays a read."""
+
+    async def list_slowly(*args, **kwargs):
+        await may_finish.wait()
+        return []
+
+    may_finish = current().event()
+    with fail_after(DEADLINE):
+        async with Cmap.initialize() as cmap, task_group() as group:
+            cmap._iteration = list_slowly
+            group.start(cmap.keys)
+            await settled()
+            with move_on_after(0.01):
+                await cmap.inc(KEY)
+            assert await cmap.get(KEY) == 7
+            group.start(cmap.inc, KEY)
+            await settled()
+            assert await cmap.get("totem.version") == 2
+            may_finish.set()
 
 
 @pytest.mark.extended
