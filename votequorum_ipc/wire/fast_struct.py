@@ -22,7 +22,7 @@ from typing import IO, Any, Final
 import construct as c
 
 from .copying import Copyable
-from .exceptions import BuildError
+from .exceptions import BuildError, ParseError
 from .fields import (
     BytesOf,
     CharArray,
@@ -158,16 +158,13 @@ class RunAndList:
         self._items = items
         self._count_index = run.names.index(items.count_field)
 
-    def unpack(self, data: bytes, offset: int) -> list[Any] | None:
-        """Return all values except the count, or None unless they are valid and end where `data` ends."""
-        try:
-            values = list(self._run.unpack(data, offset))
-        except RUN_ERRORS:
-            return None
+    def unpack(self, data: bytes, offset: int) -> Sequence[Any]:
+        """Like `PlainRun.unpack`, but omit the count. The list must end where `data` ends."""
+        values = list(self._run.unpack(data, offset))
         count = values.pop(self._count_index)
         start = offset + self._run.size
         if count > self._items.most or count * self._items.width != len(data) - start:
-            return None
+            raise ParseError(f"invalid count {count}")
         values.append(self._items.unpack(data[start:], as_tuples=True))
         return values
 

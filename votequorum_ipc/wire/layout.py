@@ -135,7 +135,7 @@ class Layout:
         self.fixed_size = self.least_size if self.construct.is_fixed_size else None
 
         self._only_run: PlainRun | None = self.construct.only_run
-        self._id_and_size = (self.id, self.least_size)
+        self._fast_body = self.construct.fast_body
         self._fixed_header = ID_AND_SIZE.pack(self.id or 0, self.least_size)
         self._field_names = frozenset(self.fields)
         self._byte_arrays: dict[str, int] = {}
@@ -229,14 +229,12 @@ class Layout:
         """
         if type(data) is not bytes:
             data = memoryview(data).tobytes()
-        run = self._only_run
-        if (
-            run is not None
-            and len(data) == self.least_size
-            and ID_AND_SIZE.unpack_from(data) == self._id_and_size
-        ):
+        body = self._fast_body
+        size = len(data)
+        if body is not None and self.fixed_size in (size, None):
             try:
-                return tuple.__new__(self._record or self.record, run.unpack(data, ID_AND_SIZE.size))
+                if ID_AND_SIZE.unpack_from(data) == (self.id, size):
+                    return tuple.__new__(self._record or self.record, body.unpack(data, ID_AND_SIZE.size))
             except RUN_ERRORS:
                 pass  # The general path reports which field is wrong.
         return self._decode_any(data)

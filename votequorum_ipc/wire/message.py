@@ -180,14 +180,14 @@ class MessageStruct(FastStruct):
 
     # --- Layout's interface: the same steps, without the Containers that `parse` and `build` create ---
 
+    @property
+    def fast_body(self) -> PlainRun | RunAndList | None:
+        """An object that unpacks the whole body without a stream or a context, if the fields allow that."""
+        return self.only_run or self._run_and_list
+
     def parse_values(self, data: bytes, path: str) -> Sequence[Any]:
         """Parse exactly one message, and return the values of the fields listed in `value_names`."""
         id_ = self.check_header(data, path)
-        if self._run_and_list is not None:
-            values = self._run_and_list.unpack(data, _HEADER_SIZE)
-            if values is not None:
-                return values
-            # The general path reports which field is wrong.
         message = io.BytesIO(data)
         context = self._context(None, message, parsing=True)
         context[AS_TUPLES] = True
