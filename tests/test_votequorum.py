@@ -329,3 +329,18 @@ def test_types_with_nodeid_have_node_id_alias():
     assert types.RingId in classes
     assert [cls for cls in classes if not hasattr(cls, "node_id")] == []
     assert types.RingId(7, 4).node_id == 7
+
+
+# --- getinfo ---
+
+
+@pytest.mark.parametrize("nodeid", [1.0, [1], "1", None, -1, 1 << 32])
+@all_backends()
+async def test_getinfo_rejects_invalid_node_id(any_shm_daemon, nodeid):
+    """The requests for valid ids are cached, and 1.0 equals both 1 and True."""
+    async with Votequorum.initialize() as vq:
+        assert await vq.getinfo(1) == await vq.getinfo(True)
+        with pytest.raises(InvalidParam, match="nodeid"):
+            await vq.getinfo(nodeid)
+        with pytest.raises(InvalidParam, match="nodeid"):
+            await vq.getinfo_all([1, nodeid])

@@ -157,7 +157,7 @@ class Votequorum(Handle[VotequorumEvent]):
         Raises:
             NotExist: The daemon has never seen this node as a member.
         """
-        return _node_info(await self._call(Call(wire.GETINFO, wire.GETINFO_RESPONSE, nodeid=nodeid)))
+        return _node_info(await self._call(_getinfo_call(nodeid)))
 
     async def getinfo_all(
         self, nodeids: Sequence[int], *, context: int | None = None
@@ -173,7 +173,7 @@ class Votequorum(Handle[VotequorumEvent]):
         Returns:
             For each node, its `NodeInfo` or the error that `getinfo` would have raised.
         """
-        calls: list[Call[Any]] = [Call(wire.GETINFO, wire.GETINFO_RESPONSE, nodeid=each) for each in nodeids]
+        calls: list[Call[Any]] = [_getinfo_call(nodeid) for nodeid in nodeids]
         if context is None:
             responses = await self._call_all(calls)
         else:
@@ -381,6 +381,18 @@ class Votequorum(Handle[VotequorumEvent]):
             response_size=max_size,
         )
         return bytes(response.extra_info)
+
+
+def _getinfo_call(nodeid: int) -> Call[wire.GetinfoResponse]:
+    # Other types may be unhashable or mutable, or be invalid although they equal a cached id, as 1.0 does.
+    if type(nodeid) is int:
+        return _cached_getinfo_call(nodeid)
+    return Call(wire.GETINFO, wire.GETINFO_RESPONSE, nodeid=nodeid)
+
+
+@functools.lru_cache(maxsize=512)  # A cluster has at most 384 nodes.
+def _cached_getinfo_call(nodeid: int) -> Call[wire.GetinfoResponse]:
+    return Call(wire.GETINFO, wire.GETINFO_RESPONSE, nodeid=nodeid)
 
 
 def _node_info(response: wire.GetinfoResponse) -> NodeInfo:
