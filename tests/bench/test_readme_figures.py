@@ -25,8 +25,8 @@ def ratio(cell: str) -> str:
 def test_getinfo_time() -> None:
     blocking = ratio(cells(PAGE, "`getinfo`, blocking")[1])
     trio = ratio(cells(PAGE, "`getinfo`, trio")[1])
-    ctypes = f"{blocking} of a blocking call, {trio} of a call with trio"
-    assert cells(README, "relative CPU time per `getinfo`")[:2] == ["1x", ctypes]
+    assert cells(README, "CPU time per `getinfo`, relative to a blocking call")[:2] == ["1x", blocking]
+    assert cells(README, "CPU time per `getinfo`, relative to a call with trio")[:2] == ["1x", trio]
 
 
 def test_startup_time() -> None:
