@@ -89,6 +89,7 @@ with BlockingVotequorum.initialize() as vq:
 simulated_cluster_in_thread(3, two_nodes=True)
 wire.votequorum.GETINFO.encode(node=1)
 wire.votequorum.GETINFO_RESPONSE.decode(b"").vote
+wire.votequorum.TRACKSTOP.encode(context=1)
 """
 
 RUNNING = """
@@ -127,7 +128,7 @@ PROGRAMS = {
     "running.py": RUNNING,
     **programs_of(ROOT / "README.md"),
 }
-EXPECTED_ERRORS = [("mistakes.py", line) for line in (9, 12, 13, 14, 15, 16)] + [("running.py", 10)]
+EXPECTED_ERRORS = [("mistakes.py", line) for line in (9, 12, 13, 14, 15, 16, 17)] + [("running.py", 10)]
 
 
 @pytest.fixture

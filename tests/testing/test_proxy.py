@@ -238,3 +238,24 @@ def test_python_exits_with_open_cluster(cleanup: str) -> None:
     pid, is_quorate = done.stdout.split()
     assert is_quorate == "True"
     assert leftovers.connections(int(pid)) == []
+
+
+@pytest.mark.slow
+def test_process_ignores_working_directory(tmp_path, monkeypatch):
+    (tmp_path / "random.py").touch()
+    monkeypatch.setattr(sys, "path", [path for path in sys.path if path])
+    monkeypatch.chdir(tmp_path)
+    with simulated_cluster_in_process(nodes=1) as cluster:
+        assert cluster.has_quorum(1)
+
+
+@pytest.mark.slow
+def test_process_finds_uninstalled_package(tmp_path, monkeypatch):
+    """An interactive interpreter imports from its working directory, which may be a checkout."""
+    (tmp_path / "votequorum_ipc").mkdir()
+    (tmp_path / "votequorum_ipc" / "__init__.py").write_text("open('imported', 'w'); raise SystemExit")
+    monkeypatch.setattr(sys, "path", ["", *sys.path])
+    monkeypatch.chdir(tmp_path)
+    with pytest.raises(RuntimeError), simulated_cluster_in_process(nodes=1):
+        pass
+    assert (tmp_path / "imported").exists()

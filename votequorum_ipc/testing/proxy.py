@@ -23,7 +23,7 @@ import sys
 import threading
 import weakref
 from collections.abc import Callable, Generator, Iterable, Iterator
-from typing import Any, Concatenate, Final, ParamSpec, Unpack
+from typing import Any, Concatenate, Final, ParamSpec, Protocol, Unpack, cast, overload
 
 import trio
 
@@ -51,16 +51,26 @@ _thread_runs: Final = weakref.WeakSet[Generator[object, None, None]]()
 call_in_child(_thread_runs.clear)
 
 
-def _forwarded(
-    method: Callable[Concatenate[SimulatedCluster, P], None],
-) -> Callable[Concatenate[SimulatedClusterProxy, P], None]:
+class _ProxyMethod(Protocol[P]):
+    """A method of the proxy. Type checkers disagree on whether a plain `Callable` binds `self`."""
+
+    @overload
+    def __get__(
+        self, proxy: None, owner: type, /
+    ) -> Callable[Concatenate[SimulatedClusterProxy, P], None]: ...
+
+    @overload
+    def __get__(self, proxy: SimulatedClusterProxy, owner: type | None = None, /) -> Callable[P, None]: ...
+
+
+def _forwarded(method: Callable[Concatenate[SimulatedCluster, P], None]) -> _ProxyMethod[P]:
     """Create a proxy method that calls `method` on the cluster."""
 
     @functools.wraps(method)
     def call(proxy: SimulatedClusterProxy, /, *args: P.args, **kwargs: P.kwargs) -> None:
         proxy._call(method.__name__, *args, **kwargs)
 
-    return call
+    return cast("_ProxyMethod[P]", call)
 
 
 class SimulatedClusterProxy:
@@ -196,10 +206,10 @@ def simulated_cluster_in_process(
     local, remote = _socketpair()
     with remote:
         process = subprocess.Popen(
-            [sys.executable, "-c", _CHILD_PROGRAM, str(remote.fileno())],
+            [sys.executable, "-P", "-c", _CHILD_PROGRAM, str(remote.fileno())],
             pass_fds=[remote.fileno()],
-            # Let the child import the same modules as this process.
-            env={**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, sys.path))},
+            # Let the child import the same modules as this process. "" is the working directory.
+            env={**os.environ, "PYTHONPATH": os.pathsep.join(path or os.curdir for path in sys.path)},
             # Keep Ctrl-C from reaching the child. We stop the child ourselves when the `with` block exits.
             start_new_session=True,
         )

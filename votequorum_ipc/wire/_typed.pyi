@@ -4,7 +4,7 @@ One class per message describes both the arguments of `encode` and the result of
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Generic, ParamSpec, TypeVar, dataclass_transform
+from typing import Any, Generic, ParamSpec, Self, TypeVar, dataclass_transform
 
 from ..types import RingId
 from .layout import Layout
@@ -20,12 +20,18 @@ class Message(Layout, Generic[P, Read]):
 
 def message(fields: Callable[P, Read]) -> Message[P, Read]: ...
 
+class _Tuple(tuple[Any, ...]):
+    # ty and pyrefly would check the arguments of `encode` against `tuple.__new__`.
+    def __new__(cls, *args: Any, **kwargs: Any) -> Self: ...
+
 @dataclass_transform(kw_only_default=True)
-class Fields(tuple[Any, ...]):
+class Fields(_Tuple):
     _fields: tuple[str, ...]
     def _asdict(self) -> dict[str, Any]: ...
 
-class Nothing(Fields): ...
+class Nothing(Fields):
+    # mypy generates no `__init__` for a class without fields, and would accept any argument.
+    def __init__(self) -> None: ...
 
 class Status(Fields):
     error: int = ...
