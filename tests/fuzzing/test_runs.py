@@ -321,3 +321,14 @@ def test_interrupt_prints_smallest_failing_case():
     assert "smallest failing case so far" in heading
     assert int(case) > 1000
     assert len(case) == int(done.stdout)
+
+
+def test_waiting_leaves_time_to_shrink(program):
+    @shrinking
+    @given(st.integers(0, 1000))
+    def check(number):
+        program.now += runs.SHRINK_LIMIT
+        runs.extend_deadlines(runs.SHRINK_LIMIT)
+        program.run(number, crashes=number >= 17)
+
+    assert "number=17," in report_of(check)

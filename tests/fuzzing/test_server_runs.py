@@ -11,8 +11,9 @@ import warnings
 from pathlib import Path
 
 import pytest
-from hypothesis import Phase, example, given, settings
+from hypothesis import Phase, assume, example, given, settings
 from hypothesis import strategies as st
+from hypothesis.errors import FlakyFailure
 
 from harness.config import Config
 from harness.installation import program
@@ -200,6 +201,7 @@ def test_attack_sends_the_first_request(server, refusals):
 
 POP = SLOW
 PUSH = TRIGGER
+NEEDS_REPEAT = "passes unless the steps are repeated"
 
 
 def check_generated(command, steps, **options):
@@ -215,21 +217,25 @@ def check_generated(command, steps, **options):
 
 @pytest.mark.parametrize("probe", [None, GETINFO.data], ids=["default", "custom"])
 @pytest.mark.parametrize("bug", ["crash", "undefined", "double-free"])
-def test_queue_fails_only_if_steps_overflow_it(server, shown, bug, probe):
+def test_report_says_if_repeat_is_needed(server, bug, probe):
     """The pop's -EAGAIN looks like the response of a server that is starting."""
     command = ["env", "QUEUE=2", *server(bug)]
-    check_generated(command, (CONNECT, POP, PUSH, PUSH), probe=probe)
+    check_generated(command, (CONNECT, POP, PUSH), probe=probe)
+    with pytest.raises(ProgramFailed, match=NEEDS_REPEAT):
+        check_generated(command, (CONNECT, POP, PUSH, PUSH), probe=probe)
     assert " times" not in report_of(command, (CONNECT, POP, PUSH, PUSH, PUSH), probe=probe)
 
 
 @pytest.mark.slow
 def test_queue_shrinks_to_reproducible_steps(server, shown):
+    """The first failure needs no repeat. With a repeat, three pushes would be enough."""
     command = ["env", "QUEUE=4", *server("crash")]
     failing = []
 
     @settings(few, max_examples=10)
     @given(st.integers(0, 9))
     def check(pushes):
+        assume(failing or pushes > 4)
         steps = (CONNECT, POP) + pushes * (PUSH,)
         try:
             check_server(command, ADDRESS, steps)
@@ -245,9 +251,10 @@ def test_queue_shrinks_to_reproducible_steps(server, shown):
 
 @pytest.mark.extended
 @pytest.mark.slow
-def test_leak_that_needs_repeated_steps_passes(server, shown):
+def test_leak_that_needs_repeat_fails(server):
     command = ["env", "QUEUE=1", *server("file-leak")]
-    check_generated(command, (CONNECT, POP, PUSH), check_leaks=True, timeout=1)
+    with pytest.raises(ProgramFailed, match=f"leaks .* {NEEDS_REPEAT}"):
+        check_generated(command, (CONNECT, POP, PUSH), check_leaks=True, timeout=1)
 
 
 def test_bug_in_deferred_first_request_fails(server):
@@ -276,18 +283,25 @@ def test_pinned_case_fails_after_repeat(server):
         check()
 
 
-def test_crash_in_leak_check_only_warns(server, shown):
+def test_crash_in_leak_check_fails(server):
     command = ["env", "QUEUE=1", "LOG=1", *server("crash")]
-    check_generated(command, (CONNECT, PUSH), check_leaks=True)
-    [warning] = shown
-    assert "SIGABRT after the steps were sent 2 times, but passes" in str(warning)
+    with pytest.raises(ProgramFailed, match="SIGABRT after the steps were sent 2 times, but passes"):
+        check_generated(command, (CONNECT, PUSH), check_leaks=True)
     assert " times" not in report_of(command, (CONNECT, PUSH, PUSH), check_leaks=True)
 
 
-def test_confirming_probe_is_no_hidden_step(server, shown):
+def test_confirming_probe_is_no_hidden_step(server):
     """Only a server that has had an earlier client crashes."""
-    check_generated(["env", "QUEUE=0", *server("later-client")], (CONNECT, POP))
-    assert len(shown) == 1
+    with pytest.raises(ProgramFailed, match=NEEDS_REPEAT):
+        check_generated(["env", "QUEUE=0", *server("later-client")], (CONNECT, POP))
+
+
+def test_single_crash_after_repeat_fails(server, tmp_path):
+    """Only the first server crashes, as if it had lost a race."""
+    choose = f'mkdir {tmp_path / "started"} && size=1 || size=9; exec env QUEUE=$size "$@"'
+    with pytest.raises(FlakyFailure) as failure:
+        check_generated(["sh", "-c", choose, "sh", *server("crash")], (CONNECT, POP, PUSH))
+    assert failure.group_contains(ProgramFailed, match="SIGABRT")
 
 
 def test_unconfirmed_failure_mentions_repeat(server, tmp_path):
@@ -484,6 +498,37 @@ def test_spinning_server_delays_one_case(server, monkeypatch):
 
     check()
     assert results == [False]
+
+
+def test_report_after_busy_shutdown_fails(server, monkeypatch):
+    """LeakSanitizer computes for a long time before it prints anything."""
+    monkeypatch.setattr(server_runs, "STOP_TIMEOUT", 0)
+    monkeypatch.setattr(server_runs, "_IDLE_TIMEOUT", 0)
+    command = ["env", "SLOW_STOP=1", *server("double-free", worker="none")]
+    check_server(command, ADDRESS, HARMLESS)
+    assert "attempting double-free" in report_of(command)
+
+
+def test_spinning_shutdown_delays_one_case(server, monkeypatch):
+    timeouts = []
+    wait_until_idle = server_runs.wait_until_idle
+
+    def wait_briefly(pids, timeout):
+        timeouts.append(timeout)
+        return wait_until_idle(pids, 0.01)
+
+    monkeypatch.setattr(server_runs, "wait_until_idle", wait_briefly)
+    monkeypatch.setattr(server_runs, "STOP_TIMEOUT", 0)
+    monkeypatch.setattr(server_runs, "_spinning_commands", set())
+
+    @few
+    @given(st.integers(0, 3))
+    @example(4)
+    def check(_):
+        check_server(server(worker="none", stop="spin"), ADDRESS, HARMLESS)
+
+    check()
+    assert timeouts.count(server_runs._BUSY_SHUTDOWN_TIMEOUT) == 1
 
 
 def test_failure_at_any_stage_is_not_flaky(server):

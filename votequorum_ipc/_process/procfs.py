@@ -1,4 +1,4 @@
-"""Find the descendants of a process through /proc.
+"""Find the descendants and ancestors of a process through /proc.
 
 /proc isn't always available: a chroot, for example, may not have it mounted. It can also belong to an outer
 pid namespace (e.g. after `unshare --pid --fork`), in which case it lists our processes under different pids.
@@ -39,6 +39,17 @@ def may_hide_processes() -> bool:
 def is_visible(pid: int) -> bool:
     """Return whether /proc describes a process under this pid."""
     return has_own_proc() and _parent_of(pid) is not None
+
+
+def own_lineage() -> list[int]:
+    """Return this process and its visible ancestors, with the pids that they have in /proc."""
+    proc_pid = own_proc_pid()
+    if proc_pid is None:
+        return [os.getpid(), os.getppid()]
+    lineage = [proc_pid]
+    while parent := _parent_of(lineage[-1]):
+        lineage.append(parent)
+    return lineage
 
 
 def own_descendants() -> list[int]:

@@ -12,8 +12,9 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import IO, Final
 
+from ..addresses import KNOWN_SERVICES
 from ..strategies import Frame, ServerScript
-from ..strategies.steps import Step
+from ..strategies.steps import Connect, Step
 from .command import Command
 from .descendants import find_orphans, kill_with_descendants, wait_for_workers, wait_until_idle
 from .pauses import Patience, patience_for, remember_pause
@@ -28,7 +29,8 @@ from .sanitizers import (
     tolerated_sanitizers,
     valgrind_report,
 )
-from .server import IDLE_TIMEOUT, running_server
+from .server import IDLE_TIMEOUT, running_server, served_by
+from .turns import turn_at
 
 # isort: split
 # Keep these imports last. If hypothesis isn't installed, we want the import from `strategies` to fail first,
@@ -86,10 +88,12 @@ def check_server(
 
     A server that is starting may refuse connections with EAGAIN, or respond with TRY_AGAIN or `-EAGAIN`, for
     up to `timeout`. We retry the first connection. After such a response, we wait until the probe gets a
-    different one, and repeat the steps once. A failure after this repeat, or after that of `check_leaks`,
-    is confirmed by sending the steps once to a new server. If that server passes, a case that hypothesis has
-    generated only gives a `RuntimeWarning`. Any other case, such as an `@example`, fails, and the report says
-    that it needs the repeat. If no new server starts, the report says how often the steps were sent.
+    different one, and repeat the steps once. After a failure that follows this repeat, or that of
+    `check_leaks`, we send the steps once to a new server. If that server passes, the check still fails, and
+    the report says that the failure needs the repeat. Such a failure is only ignored while hypothesis shrinks
+    one that didn't need it. If no new server starts, the report says how often the steps were sent.
+
+    Checks in different processes take turns at an address. Waiting doesn't count toward `timeout`.
 
     The check also fails if the server's output contains a sanitizer's report, from any thread or child
     process. To accept a sanitizer's reports, set `halt_on_error=0` in its variable, such as `UBSAN_OPTIONS`.
@@ -138,10 +142,11 @@ def check_server(
         # and as a report in the next, so all failures must come from this line.
         raise error
 
-    run_case(command, steps, timeout, check)
+    services = {step.service for step in steps if isinstance(step, Connect)}
+    # The server may listen for more services than this case uses.
+    with turn_at(address, services.union(KNOWN_SERVICES), command):
+        run_case(command, steps, timeout, check)
     _warn_if_shutdown_is_unchecked(server)
-    if server.unconfirmed is not None:
-        _warn(command, server.unconfirmed.description)
 
 
 def _warn_if_shutdown_is_unchecked(server: ServerCheck) -> None:
@@ -187,6 +192,8 @@ def check_client(
 
     Before the check raises `ProgramFailed`, it kills the processes that the command has started. It can't
     find one that has lost its parent and has redirected both stdout and stderr.
+
+    Checks in different processes take turns at an address. Waiting doesn't count toward `timeout`.
 
     Args:
         command: The client program and its arguments. The client must exit once it is disconnected.
@@ -248,7 +255,8 @@ def check_client(
             check_exceptions=check_exceptions,
         )
 
-    result, used_services = run_case(command, script, timeout, check)
+    with turn_at(address, [service.name for service in served_by(script)]):
+        result, used_services = run_case(command, script, timeout, check)
     if _is_healthy(script) and not is_generated:
         _warn_if_incomplete(command, result, exit_codes)
     _warn_if_not_fuzzed(command, script, used_services)

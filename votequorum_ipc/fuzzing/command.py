@@ -20,6 +20,7 @@ from ..strategies.services import Service, service_names
 from .processes import Stopwatch, describe_exit, is_busy, process_state, wait_for_exit
 from .sanitizers import excerpt_with_report, sanitizer_report, tolerated_sanitizers
 from .starting import Retries
+from .turns import turn_at
 
 START_TIMEOUT: Final = 10.0
 """How long to wait for a server to start listening, in seconds."""
@@ -54,6 +55,8 @@ def serving(
     When the block exits, we send the server SIGTERM, followed by SIGKILL if it is still running one second
     later. We then remove any connection files that it left behind in /dev/shm.
 
+    If a test in another process is using these services at the address, we first wait for our turn.
+
     Args:
         command: The program and its arguments. A wrapper script must `exec` the server.
         address: The server's address. Any "{service}" in it is replaced with the service name.
@@ -68,7 +71,13 @@ def serving(
         RuntimeError: If the address is already in use, or the server exits before it starts listening.
         TimeoutError: If the server is not listening after 10 seconds.
     """
-    with started_server(command, address, services, env) as (process, _):
+    names = None
+    if services is not None:
+        names = service_names(services)
+    with (
+        turn_at(address, names or KNOWN_SERVICES, command),
+        started_server(command, address, names, env) as (process, _),
+    ):
         served_addresses.append(address)
         try:
             yield process
@@ -80,13 +89,10 @@ def serving(
 def started_server(
     command: Command,
     address: str,
-    services: Collection[Service] | Service | None,
+    names: list[str] | None,
     env: Mapping[str, str] | None,
 ) -> Iterator[tuple[subprocess.Popen[bytes], IO[bytes]]]:
-    """Like `serving`, but also yield the file that receives the server's output."""
-    names = None
-    if services is not None:
-        names = service_names(services)
+    """Like `serving`, but also yield the file with the server's output. The caller must have its turn."""
     # A child of the previous case's server keeps the socket open until it has finished its job.
     retries = Retries(STOP_TIMEOUT)
     while _services_among(sockets_before := _listening(), address, names or KNOWN_SERVICES):

@@ -1,8 +1,9 @@
 """The internals of hypothesis that the checks use, all of them optional.
 
 hypothesis has no public way to tell whether a test case is the one that it will report, to see that a test's
-own assertion has failed, or to limit the time for shrinking. If a release lacks one of these internals, the
-checks still find and report failures, but shrinking can take as long as hypothesis allows.
+own assertion has failed, to limit the time for shrinking, or to extend a deadline. If a release lacks one of
+these internals, the checks still find and report failures, but shrinking can take as long as hypothesis
+allows, and waiting for another test counts toward a deadline.
 """
 
 from __future__ import annotations
@@ -75,6 +76,20 @@ def _current_runner() -> object | None:
             return frame.f_locals.get("runner")
         frame = frame.f_back
     return None
+
+
+def extend_case_deadline(seconds: float) -> None:
+    """Keep some of the current case's time from counting toward hypothesis's `deadline` setting."""
+    if not currently_in_test_context():
+        return
+    with contextlib.suppress(*_CHANGED_INTERNALS):
+        from hypothesis.control import current_build_context
+
+        # hypothesis exempts the time for generating data. Its health checks would then find that too slow.
+        times = current_build_context().data.draw_times
+        times["generate:wait"] = times.get("generate:wait", 0.0) + seconds
+        if case := current_case():
+            case.runner.health_check_state = None
 
 
 def format_case(case: object) -> str:

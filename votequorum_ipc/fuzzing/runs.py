@@ -24,7 +24,7 @@ from typing import Any, Final, TypeVar
 
 from hypothesis import reject
 
-from .engine import EngineCase, current_case, format_case
+from .engine import EngineCase, current_case, extend_case_deadline, format_case
 
 T = TypeVar("T")
 
@@ -55,8 +55,6 @@ class Run:
     timeout: float
     is_reported: bool
     """False if this run is an intermediate attempt at shrinking, which hypothesis won't print."""
-    is_final: bool = False
-    """True if a failure won't be shrunk any further: hypothesis has finished, or didn't generate the case."""
     is_partly_shrunk: bool = False
     """True if this is the final run, and the deadline has stopped the shrinking."""
     timed_out: bool = False
@@ -139,6 +137,10 @@ class Search:
             self._first_failure = latest
             self._deadline = time.monotonic() + (SLOW_SHRINK_LIMIT if latest.timed_out else SHRINK_LIMIT)
 
+    def extend_deadline(self, seconds: float) -> None:
+        """Allow more time for shrinking, if it has begun."""
+        self._deadline += seconds
+
     def run(self, command: str, case: object, timeout: float, check: Callable[[Run], Any]) -> _Outcome:
         """Run a check for the current test case."""
         __tracebackhide__ = True
@@ -149,7 +151,6 @@ class Search:
             run = Run(
                 timeout,
                 is_reported=True,
-                is_final=True,
                 is_partly_shrunk=is_partly_shrunk,
                 memory=self._memory,
                 grace=LONG_GRACE,
@@ -213,13 +214,20 @@ def run_case(command: object, case: object, timeout: float, check: Callable[[Run
     __tracebackhide__ = True
     test_case = current_case()
     if test_case is None:
-        return check(Run(timeout, is_reported=True, is_final=True))
+        return check(Run(timeout, is_reported=True))
     search = _searches.get(threading.get_ident())
     if search is None or search.test_case.runner is not test_case.runner:
         search = _searches[threading.get_ident()] = Search(test_case)
     search.advance(test_case)
     result: T = search.run(repr(command), case, timeout, check).unwrap()
     return result
+
+
+def extend_deadlines(seconds: float) -> None:
+    """Make up for the time that this thread's test has spent waiting for another test."""
+    extend_case_deadline(seconds)
+    if search := _searches.get(threading.get_ident()):
+        search.extend_deadline(seconds)
 
 
 def forget() -> None:

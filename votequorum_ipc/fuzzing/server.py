@@ -9,7 +9,7 @@ import itertools
 import math
 import os
 import socket
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -23,6 +23,7 @@ from .healthy import NoValidMessage, prepare_strategies
 from .scripted import IDLE_TIMEOUT as IDLE_TIMEOUT
 from .scripted import ScriptedServer as ScriptedServer
 from .scripted import Session
+from .turns import turn_at
 
 _server_numbers = itertools.count(1)
 
@@ -53,6 +54,8 @@ def hostile_server(
     If a client process is idle for 0.1 seconds, the server disconnects it. To the client, this looks as if
     corosync had shut down. A client that is waiting for a response or an event must notice the disconnect.
 
+    If a test in another process is using these services at the address, we first wait for our turn.
+
     Args:
         script: A case from `strategies.server_scripts`.
         address: The address to listen on. Any "{service}" in it is replaced with the service name. The
@@ -69,8 +72,15 @@ def hostile_server(
         TypeError: When the block exits, if the server had to send a message for which it has no valid values.
             See `strategies.register_strategy`.
     """
-    with running_server(script, address, services) as server:
+    declarations = served_by(script, services)
+    names = [service.name for service in declarations]
+    with turn_at(address, names), running_server(script, address, declarations) as server:
         yield server.address
+
+
+def served_by(script: ServerScript, services: Services | None = None) -> Sequence[ServiceMessages]:
+    """Return the services that a hostile server listens for."""
+    return resolve_services(services or script.services or KNOWN_SERVICES)
 
 
 @contextlib.contextmanager
@@ -81,10 +91,10 @@ def running_server(
     idle_timeout: float = IDLE_TIMEOUT,
     activity_limit: float = math.inf,
 ) -> Iterator[RunningServer]:
-    """Like `hostile_server`, but also keep a record of the conversation."""
+    """Like `hostile_server`, but also keep a record of the conversation. The caller must have its turn."""
     address = address or f"@hostile-{os.getpid()}-{next(_server_numbers)}-{{service}}"
     server = RunningServer(address, Session(script, activity_limit), idle_timeout)
-    declarations = resolve_services(services or script.services or KNOWN_SERVICES)
+    declarations = served_by(script, services)
     for service in declarations:
         prepare_strategies(service)  # A client that had to wait for this could time out.
     with contextlib.ExitStack() as stack:

@@ -6,8 +6,9 @@ shutdown with a *baseline*, a run in which only well-behaved clients connect.
 
 We repeat steps that a server has deferred, because it may have been starting. But a ready server can defer a
 request too, as an empty queue does, and has then executed the steps twice. The leak check repeats them too.
-So we confirm a failure that follows a repeat by sending the steps once to a new server. If that passes,
-we hide the failure from hypothesis's search, which would otherwise shrink towards steps that need the repeat.
+So after a failure that follows a repeat, we send the steps once to a new server. If that passes, the failure
+is still real, because any client may send its steps twice. We only hide it while shrinking a failure that
+needed no repeat, which would otherwise shrink to steps that are harmless when they are sent once.
 """
 
 from __future__ import annotations
@@ -49,8 +50,17 @@ _EXIT_TIMEOUT: Final = 1.0
 _IDLE_TIMEOUT: Final = 2.0
 """Seconds to wait for a server's threads and children to finish their work, which may be a report."""
 
+_BUSY_SHUTDOWN_TIMEOUT: Final = 20.0
+"""Replaces `_IDLE_TIMEOUT` after SIGTERM. LeakSanitizer prints nothing until it has symbolized its stacks."""
+
 _TERMINATED: Final = (-signal.SIGTERM, 128 + signal.SIGTERM)
 """The exit statuses of a server that SIGTERM has ended. The second follows the shell's convention."""
+
+_spinning_commands: Final[set[str]] = set()
+"""The servers that have outlasted `_BUSY_SHUTDOWN_TIMEOUT`, which we don't grant them again.
+
+`Run.memory` is not enough, because it isn't shared by the cases of a plain loop or of `@example`.
+"""
 
 
 class Stage(enum.Enum):
@@ -75,6 +85,8 @@ class Failure:
     """True if the only sign is an unusual exit status, which may be this server's response to SIGTERM."""
     needs_confirmation: bool = False
     """True if the failure may only be due to a repeat of the steps."""
+    needs_repeat: bool = False
+    """True if a new server has passed when it received the steps only once."""
     is_leak: bool = False
 
 
@@ -90,15 +102,25 @@ class ServerCheck:
     check_shutdown: bool
     failed_baseline: Failure | None = None
     """Set if we have ignored a failed shutdown, because the baseline fails too."""
-    unconfirmed: Failure | None = None
-    """Set if we have ignored a failure, because it only occurred when the steps were repeated."""
 
     def run(self, steps: Sequence[Step], run: Run) -> Failure | None:
         """Run the steps against a new server. Return None if it has passed."""
         __tracebackhide__ = True
         failure = self._run_and_compare(steps, run, Timing.AGAIN_IF_DEFERRED, check_leaks=self.check_leaks)
-        if failure is None or not failure.needs_confirmation:
-            return failure
+        if failure is None:
+            return None
+        if failure.needs_confirmation:
+            failure = self._confirm(failure, steps, run)
+        key = "fails without repeat"
+        if run.is_reported:
+            run.memory[key] = not failure.needs_repeat
+        elif failure.needs_repeat and run.memory.get(key):
+            return None
+        return failure
+
+    def _confirm(self, failure: Failure, steps: Sequence[Step], run: Run) -> Failure:
+        """Find out whether a failure needs the repeat of the steps, and return the failure to report."""
+        __tracebackhide__ = True
         try:
             # Waiting until the server is ready takes a probe, which hides a bug in its first request.
             for timing in (Timing.WHEN_READY, Timing.AFTER_DELAY):
@@ -108,11 +130,7 @@ class ServerCheck:
             # For example, the crash has left a lock file behind.
             return failure
         description = f"{failure.description}, but passes unless the steps are repeated"
-        failure = replace(failure, description=description)
-        if run.is_final:
-            return failure
-        self.unconfirmed = failure
-        return None
+        return replace(failure, description=description, needs_repeat=True)
 
     def _run_and_compare(
         self, steps: Sequence[Step], run: Run, timing: Timing, *, check_leaks: bool
@@ -203,6 +221,7 @@ class _Server:
     def __init__(
         self, command: Command, process: subprocess.Popen[bytes], output: IO[bytes], run: Run
     ) -> None:
+        self._command = repr(command)
         self._process = process
         self._output = output
         self._run = run
@@ -232,7 +251,7 @@ class _Server:
     def inspect(self) -> Failure | None:
         """Look for a failure in a server that has served the well-behaved client."""
         wait_for_workers(find_workers(self._process.pid), self._report, self._run.grace)
-        self._wait_until_idle([self._process.pid], Stage.SERVING)
+        self._wait_until_idle([self._process.pid], Stage.SERVING, _IDLE_TIMEOUT)
         status = self._process.poll()
         # An error exit within the grace period would have interrupted a longer attack.
         if status and status not in _TERMINATED and (status < 0 or self._run.grace):
@@ -248,7 +267,8 @@ class _Server:
         self._process.terminate()
         wait_for_exit(self._process, STOP_TIMEOUT)
         wait_for_workers(children, self._report, self._run.grace)
-        self._wait_until_idle([self._process.pid, *children], Stage.SHUTDOWN)
+        timeout = _IDLE_TIMEOUT if self._command in _spinning_commands else _BUSY_SHUTDOWN_TIMEOUT
+        self._wait_until_idle([self._process.pid, *children], Stage.SHUTDOWN, timeout)
         status = self._process.poll()
         self._process.kill()
         failure = self._shutdown_failure(status)
@@ -277,11 +297,13 @@ class _Server:
     def _report(self) -> Report | None:
         return sanitizer_report(self._output, self._tolerated)
 
-    def _wait_until_idle(self, pids: list[int], stage: Stage) -> None:
+    def _wait_until_idle(self, pids: list[int], stage: Stage, timeout: float) -> None:
         # A server that spins delays only one of a test's cases.
         key = ("never idle", stage)
-        if key not in self._run.memory and not wait_until_idle(pids, _IDLE_TIMEOUT):
+        if key not in self._run.memory and not wait_until_idle(pids, timeout):
             self._run.memory[key] = True
+            if stage is Stage.SHUTDOWN:
+                _spinning_commands.add(self._command)
         if key in self._run.memory and self._run.is_reported and self._report():
             wait_until_idle(pids, REPORT_TIMEOUT)
 

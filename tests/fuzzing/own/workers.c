@@ -2,13 +2,15 @@
  *
  * WORKER  "thread", "fork" (a child for each job) or "prefork" (one child for all jobs).
  * BUG     What setexpected triggers, or "none".
- * STOP    The response to SIGTERM: "default", "example" (as in libqb's example), "abort", "leak", or an exit status.
+ * STOP    The response to SIGTERM: "default", "example" (as in libqb's example), "abort", "leak", "spin", or an exit
+ *         status.
  *
  * In the environment, REFUSALS and DEFERRALS are the numbers of connections and requests that it rejects while it
  * starts. DEFERRAL replaces the error code TRY_AGAIN, and SOCKET selects the socket transport. With BLOCKS, the
  * worker blocks before each job. With QUEUE, setvotes responds with -EAGAIN, like a pop from an empty queue, and
  * setexpected only triggers the bug after that many calls. With LOG, the first request opens a file. With WARM_UP,
  * setexpected responds with -EAGAIN in the first that many milliseconds, and only once they have passed.
+ * With SLOW_STOP, it computes before it exits.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -220,6 +222,8 @@ int main(int argc, char **argv) {
     if (qb_ipcs_run(service) != 0) return 1;
     qb_loop_run(loop);
 
+    if (getenv("SLOW_STOP")) compute();
+    while (IS(stop, "spin")) {}
     if (IS(stop, "abort") || (was_triggered && IS(bug, "abort"))) abort();
     free(cache);
     if (IS(stop, "leak"))

@@ -1,0 +1,205 @@
+"""Tests in different processes take turns at an address."""
+
+import concurrent.futures
+import contextlib
+import os
+import subprocess
+import sys
+import time
+import types
+from pathlib import Path
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from harness.waiting import DEADLINE
+from votequorum_ipc.fuzzing import check_client, check_server, hostile_server, serving, turns
+from votequorum_ipc.fuzzing.turns import turn_at
+from votequorum_ipc.strategies import ServerScript
+from votequorum_ipc.strategies.cases import Connect
+
+pytestmark = pytest.mark.slow
+
+NAME = f"turns-{os.getpid()}"
+ADDRESS = f"@{NAME}-{{service}}"
+SCRIPT = ServerScript()
+
+OTHER_TEST = f"""
+import contextlib, os, socket, sys, time, types
+from votequorum_ipc.addresses import locate
+from votequorum_ipc.fuzzing import turns
+
+def sleep(seconds):
+    print("waiting", flush=True)
+    turns.time = time
+
+def reserve(service, address={ADDRESS!r}, command=()):
+    stack.enter_context(turns.turn_at(address, [service], command))
+
+def listen(service):
+    reserve(service)
+    listener = stack.enter_context(socket.socket(socket.AF_UNIX))
+    listener.bind(locate(service, {ADDRESS!r})[0])
+    listener.listen()
+
+turns.time = types.SimpleNamespace(monotonic=time.monotonic, sleep=sleep)
+with contextlib.ExitStack() as stack:
+    for line in sys.stdin:
+        exec(line)
+        print("done", flush=True)
+"""
+
+
+class OtherTest:
+    """A child process that executes statements."""
+
+    def __init__(self, process):
+        self.process = process
+
+    def run(self, statement):
+        """Return "done", or "waiting" if the statement has to wait for its turn."""
+        print(statement, file=self.process.stdin, flush=True)
+        return self.process.stdout.readline().strip()
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
+
+
+@pytest.fixture
+def start_other():
+    with contextlib.ExitStack() as stack:
+
+        def start():
+            command = [sys.executable, "-c", OTHER_TEST]
+            process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+            stack.enter_context(process)
+            stack.callback(process.kill)
+            return OtherTest(process)
+
+        yield start
+
+
+@pytest.fixture
+def other(start_other):
+    return start_other()
+
+
+class WouldWait(BaseException):
+    """Interrupts a wait, as Ctrl-C does."""
+
+
+@pytest.fixture(autouse=True)
+def clock(monkeypatch):
+    def interrupt(_seconds):
+        raise WouldWait
+
+    clock = types.SimpleNamespace(monotonic=time.monotonic, sleep=interrupt)
+    monkeypatch.setattr(turns, "time", clock)
+    return clock
+
+
+def enter(block):
+    with block:
+        pass
+
+
+def test_check_server_waits(other, clock, c_server):
+    other.run("listen('votequorum')")
+    clock.sleep = lambda _: other.kill()
+    command = [c_server, f"{NAME}-votequorum", "shm", "none"]
+    check_server(command, ADDRESS, (Connect(0, "votequorum"),), timeout=DEADLINE)
+
+
+def test_hostile_server_waits(other, clock):
+    other.run("listen('cpg')")
+    clock.sleep = lambda _: other.run("stack.close()")
+    enter(hostile_server(SCRIPT, ADDRESS))
+
+
+@pytest.mark.parametrize(
+    "use",
+    [
+        pytest.param(lambda: check_client(["true"], SCRIPT, address=ADDRESS), id="check_client"),
+        pytest.param(lambda: check_server(["true"], ADDRESS, (Connect(0, "cfg"),)), id="unused service"),
+        pytest.param(lambda: enter(serving(["true"], ADDRESS)), id="serving"),
+        pytest.param(lambda: enter(serving(["true"], f"@{NAME}-cpg")), id="no placeholder"),
+        pytest.param(lambda: enter(serving(["server"], ADDRESS, services="cfg")), id="same command"),
+    ],
+)
+def test_conflicting_use_waits(other, use):
+    other.run("reserve('cpg', command=['server'])")
+    with pytest.raises(WouldWait):
+        use()
+
+
+def test_same_file_waits(other, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    other.run(f"reserve('cpg', '{tmp_path}/cpg')")
+    with pytest.raises(WouldWait):
+        enter(hostile_server(SCRIPT, Path("{service}")))
+
+
+def test_other_socket_does_not_wait(other):
+    other.run("listen('cpg')")
+    enter(hostile_server(SCRIPT, ADDRESS, services="cfg"))
+    enter(hostile_server(SCRIPT, f"{ADDRESS}-2"))
+
+
+def test_blocks_nest(other):
+    with turn_at(ADDRESS, ["cpg"]), concurrent.futures.ThreadPoolExecutor() as pool:
+        enter(turn_at(ADDRESS, ["cpg"]))
+        pool.submit(enter, turn_at(ADDRESS, ["cpg"])).result()
+        assert other.run("reserve('cpg')") == "done"
+
+
+def test_forked_child_keeps_no_lock(other):
+    other.run("reserve('cpg')")
+    # The child prints "done" and lives on, while its parent exits.
+    other.run("if os.fork(): os._exit(0)")
+    other.process.wait()
+    enter(turn_at(ADDRESS, ["cpg"]))
+
+
+@pytest.mark.parametrize(("taken", "free"), [("cfg", "cpg"), ("cpg", "cfg")])
+def test_waiting_test_holds_no_lock(start_other, taken, free):
+    start_other().run(f"reserve({taken!r})")
+    assert start_other().run(f"with turns.turn_at({ADDRESS!r}, ['cfg', 'cpg']): pass") == "waiting"
+    enter(turn_at(ADDRESS, [free]))
+
+
+def test_deadlock_raises(start_other):
+    first, second, third = start_other(), start_other(), start_other()
+    first.run("reserve('cfg')")
+    second.run("reserve('cpg')")
+    third.run("reserve('cmap')")
+    assert first.run("reserve('cpg')") == "waiting"
+    assert second.run("reserve('cmap')") == "waiting"
+    third.run("sys.excepthook = lambda kind, error, traceback: print(error)")
+    assert third.run("reserve('cfg')").startswith("deadlock")
+    assert second.process.stdout.readline() == "done\n"
+
+
+def test_waiting_exceeds_no_deadline(other, clock, monkeypatch):
+    """Each case waits for a simulated hour."""
+    waited = 0
+    perf_counter = time.perf_counter
+
+    def sleep(_seconds):
+        nonlocal waited
+        waited += 3600
+        other.run("stack.close()")
+
+    clock.sleep = sleep
+    clock.monotonic = lambda: waited
+    monkeypatch.setattr(time, "perf_counter", lambda: perf_counter() + waited)
+
+    @settings(deadline=DEADLINE * 1000, max_examples=5, suppress_health_check=[], database=None)
+    @given(st.integers())
+    def check(_):
+        other.run("reserve('cpg')")
+        enter(turn_at(ADDRESS, ["cpg"]))
+
+    check()
+    assert waited

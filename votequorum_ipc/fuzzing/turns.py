@@ -1,0 +1,147 @@
+"""Make tests in different processes take turns at an address, as the workers of pytest-xdist must.
+
+Each of a server's sockets has a lock, so that "@shop" conflicts with "@{service}" if the service is "shop".
+A lock is a bound abstract socket, which belongs to the network namespace and vanishes with its process. The
+names of two more kinds of socket describe the locks:
+
+- `LOCK-held-by-PID` lets blocks nest. We skip a lock that this process or an ancestor holds.
+- `LOCK-waits-for-LOCK` reveals a deadlock between tests that nest their blocks in different orders.
+
+These are datagram sockets. A listening socket could report its owner through SO_PEERCRED, but each query
+would stay in its backlog, and `serving` could mistake it for a server.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import hashlib
+import os
+import re
+import socket
+import sys
+import threading
+import time
+from collections.abc import Collection, Iterable, Iterator
+from pathlib import Path
+from typing import Final
+
+from .._process.procfs import own_lineage, own_proc_pid
+from .._runtime.forking import call_in_child, close_in_child, delays_fork
+
+_PREFIX: Final = "votequorum-ipc-turn-"
+_POLL_INTERVAL: Final = 0.01
+
+_holders: Final[dict[str, int]] = {}
+"""The thread that has acquired each of this process's locks."""
+
+call_in_child(_holders.clear)
+
+
+@contextlib.contextmanager
+def turn_at(address: str | None, services: Iterable[str], command: Iterable[object] = ()) -> Iterator[None]:
+    """Wait until no test in another process uses these services, and reserve them for a `with` block.
+
+    Args:
+        address: The server's address. None stands for a unique address, which needs no lock.
+        services: The names of the services.
+        command: A server that may listen for other services too, and so must not run twice at this address.
+
+    Raises:
+        RuntimeError: If waiting would deadlock.
+    """
+    with contextlib.ExitStack() as stack:
+        if address:
+            locks = _lock_names(os.fspath(address), services, command)
+            while contended := _acquire_all(locks, stack):
+                stack.close()  # Its holder may need our other locks for a nested block.
+                _wait_for(contended, address)
+        yield
+
+
+def _lock_names(address: str, services: Iterable[str], command: Iterable[object]) -> list[str]:
+    resources = {address.replace("{service}", service) for service in services}
+    if not address.startswith("@") and "\0" not in address:
+        # Keep a relative path too. The kernel lists it without its directory, so `serving` sees a conflict.
+        resources |= {os.path.realpath(path) for path in resources}
+    if command:
+        resources.add(" ".join([address, *map(str, command)]))
+    # An address can already have the maximum length of a socket's name.
+    return sorted(hashlib.blake2s(os.fsencode(each), digest_size=12).hexdigest() for each in resources)
+
+
+def _acquire_all(locks: Iterable[str], stack: contextlib.ExitStack) -> str | None:
+    """Acquire the locks until `stack` is closed. Return the first one that we must wait for, if any."""
+    pid = own_proc_pid() or os.getpid()
+    for lock in locks:
+        if _bind(lock, stack):
+            _bind(f"{lock}-held-by-{pid}", stack)
+            stack.callback(_holders.pop, lock, None)
+            _holders[lock] = threading.get_ident()
+        elif not _is_nested(lock):
+            return lock
+    return None
+
+
+def _is_nested(lock: str) -> bool:
+    return any(_is_bound(f"{lock}-held-by-{pid}") for pid in own_lineage())
+
+
+def _wait_for(lock: str, address: str) -> None:
+    start = time.monotonic()
+    held = [name for name, thread in _holders.copy().items() if thread == threading.get_ident()]
+    with contextlib.ExitStack() as stack:
+        # Each test announces its wait before it looks for a cycle, so the last one to arrive finds it.
+        for name in held:
+            _bind(f"{name}-waits-for-{lock}", stack)
+        if held and _depends_on(lock, held):
+            raise RuntimeError(
+                f"deadlock: the test that uses {address} is waiting for a server of this test to stop; "
+                "start the servers in the same order in all tests, or use different addresses"
+            )
+        while _is_bound(lock) and not _is_nested(lock):
+            time.sleep(_POLL_INTERVAL)
+
+    # `serving` must work without hypothesis.
+    if sys.modules.get("hypothesis"):
+        from .runs import extend_deadlines
+
+        extend_deadlines(time.monotonic() - start)
+
+
+def _depends_on(lock: str, others: Collection[str]) -> bool:
+    """Return whether the holder of `lock` is waiting for one of the other locks, directly or indirectly."""
+    try:
+        sockets = os.fsdecode(Path("/proc/thread-self/net/unix").read_bytes())
+    except OSError:
+        return False
+    waits = re.findall(rf"@{_PREFIX}(\w+)-waits-for-(\w+)", sockets)
+    reached = {lock}
+    while new := {wanted for held, wanted in waits if held in reached} - reached:
+        reached |= new
+    return not reached.isdisjoint(others)
+
+
+@delays_fork
+def _bind(name: str, stack: contextlib.ExitStack) -> bool:
+    """Occupy a name until `stack` is closed. Return False if it is taken."""
+    sock = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+    stack.callback(_close, sock)
+    close_in_child(sock)
+    try:
+        sock.bind(f"\0{_PREFIX}{name}")
+    except OSError as error:
+        if error.errno != errno.EADDRINUSE:
+            raise
+        return False
+    return True
+
+
+@delays_fork
+def _close(sock: socket.socket) -> None:
+    sock.close()
+
+
+def _is_bound(name: str) -> bool:
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock:
+        return sock.connect_ex(f"\0{_PREFIX}{name}") != errno.ECONNREFUSED
