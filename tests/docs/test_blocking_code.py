@@ -5,6 +5,7 @@ import signal
 import subprocess
 import sys
 import threading
+from unittest import mock
 
 import pytest
 
@@ -98,6 +99,31 @@ def test_second_cancellation_waits_for_job(cluster, cancel_all):
         finally:
             may_exit.set()
         with pytest.raises(asyncio.CancelledError):
+            await service
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("job_fails", [False, True])
+def test_job_ends_during_cancellation(cluster, job_fails):
+    """Ctrl-C cancels the service, and can also end the job by killing its child process."""
+    namespace = {}
+    exec(RECIPE, namespace)
+
+    async def main():
+        loop = asyncio.get_running_loop()
+        # The test completes this future, because a thread can't be made to end in a given turn of the loop.
+        job = loop.create_future()
+        work = run_while_quorate(namespace["work"], address=cluster.address(1), watchdog=False)
+        with mock.patch.object(loop, "run_in_executor", return_value=job) as run_in_executor:
+            service = asyncio.create_task(work)
+            await eventually_async(lambda: run_in_executor.called)
+        service.cancel()
+        if job_fails:
+            job.set_exception(ChildProcessError())
+        else:
+            job.set_result(None)
+        with pytest.raises(ChildProcessError if job_fails else asyncio.CancelledError):
             await service
 
     asyncio.run(main())

@@ -90,7 +90,8 @@ async def run_while_quorate(
             configuration allows two partitions to be quorate simultaneously. The lock does not wait for
             fencing. After a membership change, fencing must finish within corosync's token and consensus
             timeouts plus `stop_within` plus 3 s, or two nodes run `work`.
-        watchdog: Whether to kill the process if `work` does not stop in time.
+        watchdog: Whether to kill the process if `work` does not stop in time. A lock needs the watchdog:
+            without it, another node can take over while `work` is still running here.
         address: The address of corosync's services; see `watch_quorum`.
 
     Returns:
