@@ -24,8 +24,8 @@ PROGRAM: Final = "votequorum-ipc"
 _EXAMPLE_SECTIONS: Final = {
     "check": ("operations/checking.md", ""),
     "exporter": ("operations/monitoring.md", "Prometheus"),
-    "qdevice": ("operations/quorum-devices.md", "Try it"),
-    "qdevice run": ("operations/quorum-devices.md", "Try it"),
+    "qdevice": ("operations/quorum-devices.md", "Try it without corosync"),
+    "qdevice run": ("operations/quorum-devices.md", "Try it without corosync"),
     "qdevice status": ("troubleshooting.md", "Quorum device problems"),
     "trace": ("protocol/tracing.md", ""),
     "serve": ("operations/cli.md", "serve"),
@@ -189,12 +189,12 @@ def _find_examples(page: CommandPage) -> tuple[str, _Section | None]:
 
 
 def _find_section(document: str, words: str) -> _Section | None:
-    """Return the first section of a document whose heading contains `words`."""
+    """Return the first section of a document whose heading is `words`, or lists them as in "A and B"."""
     if not words:
         return None
     text = (DOCS / document).read_text(encoding="utf-8")
     for heading, body in re.findall(r"^## ([^\n]*)\n(.*?)(?=^## |\Z)", text, re.MULTILINE | re.DOTALL):
-        if re.search(rf"\b{re.escape(words)}\b", heading):
+        if words in heading.split(" and "):
             return _Section(heading, body)
     return None
 

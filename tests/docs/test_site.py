@@ -130,3 +130,10 @@ def test_man_pages_have_whatis_entry(man_pages: Path) -> None:
     for name, page in _pages(man_pages):
         found = subprocess.run(["lexgrog", page], capture_output=True, text=True, check=False)
         assert f'"{name} - ' in found.stdout
+
+
+def test_json_section_matches_command() -> None:
+    """The section on `qdevice run` belongs to neither `qdevice` nor `run`."""
+    pages = command_pages()
+    matches = [page.words for page in pages if "`left_behind`" in _render(page, pages, for_man=True)]
+    assert matches == [("qdevice", "run")]
