@@ -184,7 +184,8 @@ class ProcessTree:
             if not needs_rescans:
                 continue
             # The children of a hidden process may only turn up when we adopt them. Any other new process is
-            # part of the command's shutdown, which we must not interrupt.
+            # part of the command's shutdown, which we must not interrupt. While a process is hidden, we can't
+            # tell the two apart, so a new process group of the shutdown can get SIGTERM too.
             descendants = self.descendants()
             may_have_missed_some |= any(each.is_hidden for each in descendants)
             if not may_have_missed_some:

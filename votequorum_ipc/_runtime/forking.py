@@ -7,6 +7,8 @@ parent while the child lives. Two things make this harder than registering a hoo
   that opens or closes file descriptors therefore `delays_fork`.
 - Other code runs in the child before our hook does: earlier hooks, and the finalizers of whatever the other
   threads kept in a `threading.local`. We therefore call `notice_fork` before we touch a connection.
+
+Under gevent or eventlet, the child keeps the epoll object of each waiting greenlet, but no connection.
 """
 
 from __future__ import annotations

@@ -57,6 +57,7 @@ class Handle(Generic[EventT]):
 
         Any `dispatch` call that is waiting in another thread returns. Other pending calls raise `BadHandle`.
         If another thread is busy encoding or decoding messages, the timeout starts once it has finished.
+        In a signal handler, the connection may stay open until the handler returns.
 
         Raises:
             Timeout: Only `Cpg` waits for corosync. Its pending messages may be lost or may still be

@@ -66,8 +66,8 @@ def command(
 
     COMMAND is also terminated if 'run' itself is killed or hangs. If COMMAND exits on its own, so does 'run'.
 
-    The exit status is normally that of COMMAND. It is 64 for a usage error, 125 if 'run' itself failed, 126
-    if COMMAND could not be executed, and 127 if COMMAND was not found.
+    The exit status is normally that of COMMAND, or 128 + N if signal N killed it. It is 64 for a usage error,
+    125 if 'run' itself failed, 126 if COMMAND could not be executed, and 127 if COMMAND was not found.
     """
     if fenced and lock is None:
         raise click.UsageError("--fenced requires --lock")

@@ -15,6 +15,17 @@ grace period in which to complete. Otherwise, a caller with a timeout of 0 would
 
 Timeouts and grace periods measure corosync's silence. Time that a query loses in a slow event loop is
 excused. The time between two calls counts only if a request of the first is still unanswered in the second.
+
+docs/reference/limits.md states conservative bounds. These are the exact ones:
+
+- A blocking loop that polls learns of a change or a crash one call later than `async for`, and of a hang or a
+  lost token two calls later. An async loop can need three. Reconnecting can take further calls if corosync
+  needs more than 5 ms per request, and corosync may be reported as hung in the meantime.
+- An async loop whose timeout is too short for a query depends on saved views. It may never get a QUORATE view
+  if they expire between its calls, or if another task keeps cancelling `current`.
+- With the default timeout, a hang is reported within three quarters of the token and consensus timeouts.
+- A query takes about 5 turns of the event loop, and connecting about 50. With corosync's default timeouts, a
+  watcher tolerates turns of 1.2 s, `run_while_quorate` 0.7 s, its lock 0.4 s, and a quorum device 0.3 s.
 """
 
 from __future__ import annotations

@@ -12,6 +12,11 @@ After a pause, we trust the ring again as soon as one of these holds:
 - We can't count tokens, and the token and consensus timeouts have expired. By then, corosync has noticed a
   broken ring itself. For the same reason, we ignore a pause that ended longer ago than that.
 
+If the record is missing or was cleared before we read it, we only detect a pause during which our queries
+timed out. The record uses the system clock. If that is set forward, we only detect the pause if we have
+queried within the token and consensus timeouts. If it is set back, an old pause can look recent, so a new
+client waits for the next token.
+
 Sources: `timer_function_scheduler_timeout` in corosync's exec/main.c, and cmap_keys(7).
 """
 

@@ -11,7 +11,14 @@ The statistics alone can't rule out the last two. They count a token that a neig
 after a pause, and they miss the end of a recovery that fails with FAILED TO RECEIVE. If either is in doubt,
 `token_probe` settles it.
 
-If the statistics are unavailable, we have to assume that the ring is intact.
+If the statistics are unavailable, we have to assume that the ring is intact. We can also miss a forming ring:
+
+- In the first query on a ring, if it falls between two attempts to form the next one, if the statistics were
+  cleared while an earlier ring was forming, or if the probe can't connect to cpg.
+- In any query, if the statistics have been cleared since the previous one, or if the probe can't connect
+  after several nodes were paused and isolated together.
+
+After a FAILED TO RECEIVE, every first query needs the probe, until the statistics are cleared.
 
 Sources: corosync's exec/main.c, exec/stats.c and exec/totemsrp.c.
 """

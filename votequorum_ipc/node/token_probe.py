@@ -5,6 +5,9 @@ statistics, a join can't be misled by a retransmitted token, or by the tokens of
 However, it involves every node, and takes seconds on a slow network. It is therefore only used in doubt, and
 it continues between queries.
 
+On a slow network, corosync can deliver a short-lived probe's leave before its join. The probe then remains a
+member of its group until corosync restarts, which is harmless.
+
 Sources: corosync's exec/cpg.c, and `orf_token_mcast` in exec/totemsrp.c.
 """
 

@@ -8,7 +8,11 @@ yes through. While the nodes synchronize, corosync refuses joins, and no proof i
 separate queue, whose messages precede the polls for any later ring.
 
 A join can still complete just after a fault, probably because the first node of an idle ring holds the token
-for `totem.hold`, and can then pass it on. See "Holding back a yes" in docs/reference/api/qdevice.md.
+for `totem.hold`, and can then pass it on. With two nodes, the window is only a few milliseconds. See "Holding
+back a yes" in docs/reference/api/qdevice.md.
+
+This favors safety over availability. A device on the winning side that votes no during a fault can't change
+back to yes in time, so corosync restores the no.
 """
 
 from __future__ import annotations

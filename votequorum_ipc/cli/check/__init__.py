@@ -133,8 +133,9 @@ def command(**parameters: Any) -> None:
     The report shows which failures cause a loss of quorum or a split brain. If you pass several FILES, they
     are compared side by side.
 
-    Exit status: 0 if all problems were ruled out, 1 if the configuration was invalid or unreadable, 2 if a
-    problem was found, 3 if the check was inconclusive, 64 for a usage error.
+    Exit status: 0 if all problems were ruled out (with --faults N, only for up to N faults), 2 if a problem
+    was found, 3 if the check was inconclusive, 64 for a usage error. It is 1 if the configuration is invalid,
+    unreadable or has no quorum provider, or if --confirm or --html fails.
     """
     options = Options(**parameters)
     validate_options(options)

@@ -95,7 +95,8 @@ def _exit_unknown(reason: str) -> NoReturn:
     "--off",
     metavar="NODE",
     multiple=True,
-    help="Do not warn that NODE (an id or a name) is missing or that its links are down. May be repeated.",
+    help="Do not warn that NODE (an id or a name) is missing or that its links are down. May be repeated. "
+    "A margin of 0 still causes a warning, unless you also pass '-w margin='.",
 )
 @timeout_option
 @options

@@ -110,6 +110,7 @@ async def _after_unit_stop(hook: Hook) -> None:
     """Tell the hook that the unit's monitor is gone, unless that monitor has already done so.
 
     The unit repeats the monitor's command line in ExecStopPost=, so the hook runs with the same options.
+    systemd sets SERVICE_RESULT and EXIT_CODE there.
     """
     exited = os.environ.get("EXIT_CODE") == "exited"
     if not (exited and hook.runs_on_exit):
