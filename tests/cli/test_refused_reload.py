@@ -12,6 +12,7 @@ from harness.config import Config, Node
 from harness.waiting import DEADLINE
 from tests.conftest import StartDaemon
 from tests.exporter.scraping import parsed, value
+from votequorum_ipc import Cfg
 from votequorum_ipc.cli.health import HealthState
 from votequorum_ipc.exporter.collector import CorosyncCollector
 from votequorum_ipc.node.overview import Observer
@@ -31,8 +32,16 @@ async def metric(address: str | None = None) -> float | None:
 
 
 @pytest.mark.slow
-def test_warning_follows_real_reloads(start_daemon: StartDaemon) -> None:
-    """corosync refuses to change the address of a knet link."""
+@pytest.mark.parametrize(
+    ("valid", "invalid"),
+    [
+        pytest.param("127.0.0.1", "127.0.0.2", id="changed_address"),
+        pytest.param("logging {", "logging", id="missing_brace"),
+        pytest.param("totem {", "totem {\ntoken: 5s", id="invalid_number"),
+    ],
+)
+def test_warning_follows_real_reloads(start_daemon: StartDaemon, valid: str, invalid: str) -> None:
+    """corosync refuses to change the address of a knet link, and can't parse the other two files."""
     daemon = start_daemon(Config(nodes=(Node(1, "127.0.0.1"),), knet=True))
     file = daemon.directory / "corosync.conf"
     original = file.read_text()
@@ -44,13 +53,39 @@ def test_warning_follows_real_reloads(start_daemon: StartDaemon) -> None:
 
     assert reported() == (HealthState.OK, False, 0)
 
-    file.write_text(original.replace("127.0.0.1", "127.0.0.2"))
+    file.write_text(original.replace(valid, invalid))
     daemon.run(["corosync-cfgtool", "-R"])
     assert reported() == (HealthState.WARNING, True, 1)
 
     file.write_text(original)
+    assert reported() == (HealthState.WARNING, True, 1)
+
     daemon.run(["corosync-cfgtool", "-R"], check=True)
     assert reported() == (HealthState.OK, False, 0)
+
+
+@pytest.mark.slow
+def test_no_warning_during_real_reloads(start_daemon: StartDaemon) -> None:
+    """A successful reload sets the same flag as a syntax error, but clears it before a client can read it."""
+    daemon = start_daemon(Config(nodes=(Node(1, "127.0.0.1"),), knet=True))
+
+    async def observe_reloads() -> None:
+        async with Cfg.initialize() as cfg, Observer(seconds=DEADLINE) as observer:
+
+            async def keep_reloading(done: trio.Event) -> None:
+                while not done.is_set():
+                    await cfg.reload_config()
+
+            async with trio.open_nursery() as nursery:
+                done = trio.Event()
+                nursery.start_soon(keep_reloading, done)
+                for _ in range(20):
+                    overview = await observer.read()
+                    assert overview.reload_refused is False
+                done.set()
+
+    with daemon.namespace():
+        trio.run(observe_reloads)
 
 
 async def test_warning_follows_simulated_reloads() -> None:

@@ -50,6 +50,10 @@ _RELOAD_STATUS: Final = "config.reload_status"
 """The result of this node's last reload, as a `CsErrorCode`. The key doesn't exist before the first reload,
 and a syntax error in corosync.conf leaves it unchanged (exec/cfg.c)."""
 
+_RELOAD_UNFINISHED: Final = "config.totemconfig_reload_in_progress"
+"""Since corosync 3.1.0, a reload that can't read or parse corosync.conf leaves this key at 1. Other reloads
+set it too, but clear it before corosync handles another request (exec/cfg.c)."""
+
 
 def _service_of(source: str) -> str:
     """Return the member of `SOURCES` that a key of `Overview.errors` belongs to."""
@@ -256,13 +260,15 @@ class _Reading:
         Both are None if they can't be read.
         """
         keys = {f"runtime.members.{each.node_id}.config_version": each.node_id for each in status.members}
-        query = self._services.configuration.call(lambda cmap: cmap.get_all([*keys, _RELOAD_STATUS]))
+        names = [*keys, _RELOAD_STATUS, _RELOAD_UNFINISHED]
+        query = self._services.configuration.call(lambda cmap: cmap.get_all(names))
         values = await self._attempt("versions", query, max(self._deadline - current_time(), 0))
         if values is None:
             return None, None
         reload_status = values.pop(_RELOAD_STATUS, CsErrorCode.OK)
+        reload_unfinished = values.pop(_RELOAD_UNFINISHED, 0) == 1
         versions = {keys[key]: version for key, version in values.items() if isinstance(version, int)}
-        return versions, reload_status != CsErrorCode.OK
+        return versions, reload_unfinished or reload_status != CsErrorCode.OK
 
     async def _attempt(self, source: str, query: Awaitable[T], timeout: float) -> T | None:
         started_at = current_time()
