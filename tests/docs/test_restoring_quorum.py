@@ -21,31 +21,37 @@ TRACKED = "Tracked expected votes"
 
 def section(heading: str) -> str:
     _, _, rest = TEXT.partition(f"\n## {heading}\n")
-    text, _, _ = rest.partition("\n#")
+    text, _, _ = rest.partition("\n## ")
     return text
 
 
-def rescue_commands(heading: str) -> list[tuple[str, str]]:
-    """Return the arguments and the output of each console example under a heading."""
-    commands = re.findall(r"^ *\$ votequorum-ipc (.*)\n *(.*\n)", section(heading), re.MULTILINE)
+def rescue_commands(heading: str, *, wait_for_all: bool = False) -> list[tuple[str, str]]:
+    """Return the arguments and the output of each console example in the steps that apply."""
+    commands = []
+    for step in re.split(r"^\d\. ", section(heading), flags=re.MULTILINE):
+        if wait_for_all or not step.startswith("Only with `wait_for_all`"):
+            commands += re.findall(r"^ *\$ votequorum-ipc (.*)\n *(.*\n)", step, re.MULTILINE)
     assert commands, f"no commands under {heading!r}"
     return commands
 
 
 @pytest.mark.parametrize(
-    ("headings", "node_count", "device", "quorum"),
+    ("heading", "node_count", "device", "quorum"),
     [
-        pytest.param([NO_DEVICE], 3, None, {}, id="no_device"),
-        pytest.param([FFSPLIT], 2, Device(), {}, id="ffsplit"),
-        pytest.param([FFSPLIT], 2, Device(), {"wait_for_all": 1}, id="ffsplit_wait_for_all"),
-        pytest.param([LMS], 3, Device(votes=2), {}, id="lms"),
-        pytest.param([FFSPLIT, LMS], 3, Device(votes=2), {"wait_for_all": 1}, id="lms_wait_for_all"),
-        pytest.param([TRACKED], 3, None, {"expected_votes_tracking": 1}, id="tracked"),
+        pytest.param(NO_DEVICE, 3, None, {}, id="no_device"),
+        pytest.param(FFSPLIT, 2, Device(), {}, id="ffsplit"),
+        pytest.param(FFSPLIT, 2, Device(), {"wait_for_all": 1}, id="ffsplit_wait_for_all"),
+        pytest.param(LMS, 3, Device(votes=2), {}, id="lms"),
+        pytest.param(LMS, 3, Device(votes=2), {"wait_for_all": 1}, id="lms_wait_for_all"),
+        pytest.param(TRACKED, 3, None, {"expected_votes_tracking": 1}, id="tracked"),
+        pytest.param(
+            TRACKED, 3, None, {"expected_votes_tracking": 1, "wait_for_all": 1}, id="tracked_wait_for_all"
+        ),
     ],
 )
 def test_rescue_restores_quorum(
     start_daemon: StartDaemon,
-    headings: list[str],
+    heading: str,
     node_count: int,
     device: Device | None,
     quorum: dict[str, int],
@@ -53,9 +59,8 @@ def test_rescue_restores_quorum(
     nodes = tuple(Node(nodeid, f"127.0.0.{nodeid}") for nodeid in range(1, node_count + 1))
     daemon = start_daemon(Config(nodes=nodes, device=device, quorum=quorum))
     assert votequorum_ipc(daemon, "status").returncode == 2
-    for heading in headings:
-        for command, output in rescue_commands(heading):
-            assert votequorum_ipc(daemon, *command.split()).stdout == output
+    for command, output in rescue_commands(heading, wait_for_all="wait_for_all" in quorum):
+        assert votequorum_ipc(daemon, *command.split()).stdout == output
     eventually(lambda: votequorum_ipc(daemon, "status").returncode == 0, otherwise="the node is quorate")
 
 
@@ -79,7 +84,7 @@ def test_way_back_keeps_quorum(start_cluster: StartCluster) -> None:
         node.wait_ready()
         cluster.wait_agreed()
 
-    _, _, way_back = section(NO_DEVICE).partition("**Way back**")
+    _, _, way_back = section(NO_DEVICE).partition("### Way back")
     (check,) = re.findall(r"`votequorum-ipc (.*?)`", way_back)
     for node in cluster:
         result = votequorum_ipc(node, *check.split(), "--timeout", str(DEADLINE))
