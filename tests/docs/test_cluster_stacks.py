@@ -1,4 +1,4 @@
-"""Check the units and the device sections in docs/operations/cluster-stacks.md."""
+"""Check the units and the device sections in cluster-stacks.md and add-a-device.md."""
 
 from __future__ import annotations
 
@@ -23,7 +23,9 @@ from votequorum_ipc.qdevice import QuorumDevice
 from votequorum_ipc.testing import simulated_cluster
 
 TEXT = (ROOT / "docs" / "operations" / "cluster-stacks.md").read_text()
-STAND_IN, OWN_DEVICE = re.findall(r"^\[Unit\]\n.*?^WantedBy=.*?\n", TEXT, re.MULTILINE | re.DOTALL)
+UNIT = re.compile(r"^\[Unit\]\n.*?^WantedBy=.*?\n", re.MULTILINE | re.DOTALL)
+[STAND_IN] = UNIT.findall(TEXT)
+[OWN_DEVICE] = UNIT.findall((ROOT / "docs" / "operations" / "add-a-device.md").read_text())
 SBD_SECTION, PROXMOX_SECTION = re.findall(
     r"^(?:two_node: 0\n)?device \{\n.*?^\}", TEXT, re.MULTILINE | re.DOTALL
 )
