@@ -43,7 +43,7 @@ MODEL_NOT_SET: Final = (
     f"{MODEL} is not set, so a quorum device has no votes on this node; once all nodes are up, add a device "
     "section with 'model: votequorum-ipc' to the quorum section of corosync.conf on all nodes, then reload; "
     "unless every node has one vote, also set 'votes' there "
-    "(with pcs, sbd or Proxmox VE, first read docs/operations/cluster-stacks.md, or nodes may reboot; "
+    "(first read docs/operations/add-a-device.md, or resources may stop and nodes may reboot; "
     "for a simulated cluster, use votequorum-ipc serve --nodes 2 --device 1)"
 )
 
