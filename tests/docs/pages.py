@@ -13,5 +13,4 @@ PAGES = [
     *(page for page in _GUIDES if page.name not in _TESTED_ELSEWHERE),
     DOCS / "operations" / "lease.md",
     DOCS / "reference" / "c-api.md",
-    DOCS / "reference" / "api" / "strategies.md",
 ]

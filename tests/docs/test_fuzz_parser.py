@@ -1,4 +1,4 @@
-"""Run the parser example in docs/testing/fuzz-a-parser.md."""
+"""Run the parser examples in docs/testing/fuzz-a-parser.md and counterexamples.md."""
 
 import re
 import struct
@@ -8,12 +8,16 @@ from hypothesis import Phase, seed, settings
 
 from harness.host import ROOT
 from harness.markdown import code_blocks
+from tests.samples import run_pytest
 from tests.strategies.sampling import sample
 from votequorum_ipc import MessageError
 from votequorum_ipc.strategies import almost_valid, cases, fuzz_settings, valid
 
 PAGE = (ROOT / "docs" / "testing" / "fuzz-a-parser.md").read_text()
 PROGRAM, COUNTEREXAMPLE = code_blocks(PAGE, "python", "python no-run")
+
+KEEPING_PAGE = (ROOT / "docs" / "testing" / "counterexamples.md").read_text()
+KEPT_PROGRAM = code_blocks(KEEPING_PAGE, "python")[0]
 
 QUICK = settings(fuzz_settings, max_examples=100, phases=[Phase.generate])
 
@@ -69,3 +73,16 @@ def test_fixed_parser_passes(name):
     condition = re.search(r"raise `ParseError` if `(.*?)`", PAGE)[1]
     fixed = PROGRAM.replace("    view_list =", f"    if {condition}: raise ParseError\n    view_list =")
     seed(0)(load(fixed)[name])()
+
+
+@pytest.mark.slow
+def test_kept_counterexample_fails(tmp_path):
+    output = run_pytest(KEPT_PROGRAM, tmp_path)
+    assert "struct.error" in output
+    assert "explicit example" in output
+
+
+def test_kept_counterexample_passes_after_fix():
+    condition = re.search(r"raises `ParseError` if `(.*?)`", KEEPING_PAGE)[1]
+    fixed = KEPT_PROGRAM.replace("    return", f"    if {condition}: raise ParseError\n    return")
+    seed(0)(load(fixed.replace("@fuzz_settings\n", ""))["test_malformed_message"])()

@@ -48,6 +48,17 @@ def test_documented_server_bug_is_reproduced(c_server):
         recipe["test_server"].hypothesis.inner_test(counterexample(SERVER_PAGE))
 
 
+def test_kept_counterexample_fails(c_server, host, tmp_path, monkeypatch):
+    wrapper = tmp_path / "server"
+    wrapper.write_text(f'#!/bin/sh\nexec {c_server} "$1" shm integer-overflow\n')
+    wrapper.chmod(0o755)
+    monkeypatch.chdir(tmp_path)
+    names = {}
+    exec(block((ROOT / "docs" / "testing" / "counterexamples.md").read_text(), "def test_server"), names)
+    with host.namespace(), pytest.raises(ProgramFailed, match=r"overflow: 42107523 \* 51"):
+        names["test_server"]()
+
+
 @pytest.mark.parametrize("program", ["server", "client"])
 @pytest.mark.thorough
 def test_example_finds_and_shrinks_bug(request, host, program):

@@ -6,26 +6,8 @@ import re
 from pathlib import Path
 from typing import Any
 
-import pytest
-from hypothesis import seed
-
 from harness.host import ROOT
-from harness.markdown import code_blocks
 from votequorum_ipc.strategies import cases
-
-
-def test_documented_counterexample_is_current() -> None:
-    page = (ROOT / "docs" / "reference" / "api" / "strategies.md").read_text()
-    [program] = code_blocks(page, "python")
-    [case] = [code for code in code_blocks(page, "python no-run") if code.startswith("Frame(")]
-    names: dict[str, Any] = {}
-    exec(program, names)
-    with pytest.raises(AssertionError) as failure:
-        seed(0)(names["test_an_error_never_reads_as_quorate"])()
-    [printed] = [note for note in failure.value.__notes__ if "answer=" in note]
-    call = printed.partition(": ")[2]
-    shown = {**vars(cases), "test_an_error_never_reads_as_quorate": lambda answer: answer}
-    assert eval(call, shown) == eval(case, shown)
 
 
 def test_all_generated_input_classes_are_documented() -> None:
