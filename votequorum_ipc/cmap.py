@@ -93,7 +93,10 @@ _HINTS: Final = {
 
 
 class _ListedKeys(list[str]):
-    """The keys that `items` passes to `get_all`. Any write that is still waiting began after `items`."""
+    """Keys that `items` has just listed. `get_all` must not wait for writes to them, which began later.
+
+    This is not a parameter, because a subclass may override `get_all`.
+    """
 
 
 class Cmap(Handle[KeyChange]):
@@ -120,8 +123,8 @@ class Cmap(Handle[KeyChange]):
         self._track_numbers = itertools.count(1)
         self._track_handles: dict[int, int] = {}
         self._order = CallOrder(connection)
-        self._waiting_writes = Counter[str]()
-        """For each key, the number of writes that are waiting for their turn."""
+        self._waiting_writes = Counter[bytes]()
+        """For each encoded key, the number of writes that are waiting for their turn."""
 
     @classmethod
     @connecting
@@ -179,16 +182,21 @@ class Cmap(Handle[KeyChange]):
 
     async def get_typed(self, key: str) -> TypedValue:
         """Return the value of a key together with its type. Raises the same errors as `get`."""
-        await self._wait_for_writes([key])
-        return await self._read(key)
-
-    async def _wait_for_writes(self, keys: Sequence[str]) -> None:
-        """Wait for earlier writes to `keys`. The caller must then send its request without waiting."""
-        if self._waiting_writes and any(_key_name(key) in self._waiting_writes for key in keys):
+        buffer_size = self._buffer_size(key)
+        if self._has_waiting_write(key):
             await self._order.run(self._order.wait)
+        return await self._read(key, buffer_size)
 
-    async def _read(self, key: str) -> TypedValue:
-        buffer_size = _INITIAL_BUFFER_SIZE
+    def _has_waiting_write(self, key: str) -> bool:
+        return bool(self._waiting_writes) and encode_text(key, "key") in self._waiting_writes
+
+    def _buffer_size(self, key: str) -> int:
+        # A waiting write could overtake our second request, so the first must have space for any value.
+        if self._has_waiting_write(key):
+            return VALUE_MAXLEN
+        return _INITIAL_BUFFER_SIZE
+
+    async def _read(self, key: str, buffer_size: int = _INITIAL_BUFFER_SIZE) -> TypedValue:
         for _ in range(_MAX_GET_ATTEMPTS):
             try:
                 response = await self._call(
@@ -236,11 +244,12 @@ class Cmap(Handle[KeyChange]):
 
     async def get_all(self, keys: Sequence[str]) -> dict[str, Value]:
         """Read several keys in one batch. Keys that do not exist are omitted from the result."""
-        calls = [_get(key, _INITIAL_BUFFER_SIZE) for key in keys]
-        if not isinstance(keys, _ListedKeys):
-            await self._wait_for_writes(keys)
+        calls = [_get(key, self._buffer_size(key)) for key in keys]
+        max_size = max((call.fields["value_len"] for call in calls), default=0)
+        if not isinstance(keys, _ListedKeys) and any(map(self._has_waiting_write, keys)):
+            await self._order.run(self._order.wait)
         responses = await self._connection.request_all(
-            [call.data for call in calls], response_size=wire.GET_RESPONSE.least_size + _INITIAL_BUFFER_SIZE
+            [call.data for call in calls], response_size=wire.GET_RESPONSE.least_size + max_size
         )
         found: dict[str, Value] = {}
         for key, call, raw in zip(keys, calls, responses, strict=True):
@@ -306,7 +315,7 @@ class Cmap(Handle[KeyChange]):
 
     async def _write(self, call: Call[Any]) -> None:
         """Like `_change`, for a call that changes a key. Later reads of that key wait for it."""
-        key = call.fields["key_name"]
+        key = encode_text(call.fields["key_name"], "key")
 
         async def write_in_turn(turn: Turn) -> None:
             self._waiting_writes[key] += 1

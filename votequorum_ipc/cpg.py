@@ -455,7 +455,7 @@ class Cpg(Handle[CpgEvent]):
             await checkpoint()  # A loop that retries the call must be cancellable.
         if self.member is None or self._leave_requested:
             raise NotExist("this handle is not in a group; call join first")
-        self._check_can_send()
+        self._check_not_finalized()
         buffer = as_buffer(message, "message")
         size = buffer_size(buffer, "message")
         if size > MAX_MESSAGE_SIZE:
@@ -511,7 +511,7 @@ class Cpg(Handle[CpgEvent]):
         corosync rejects a request that doesn't fit into the queue before it looks at the content. We send a
         padded copy of our join, because that has no other effect.
         """
-        self._check_can_send()
+        self._check_not_finalized()
         assert self._group is not None
         join = wire.JOIN.encode(group_name=self._group, pid=self._pid, flags=self._flags)
         try:
@@ -520,14 +520,14 @@ class Cpg(Handle[CpgEvent]):
             return False
         return reply_error(response) != CsErrorCode.TRY_AGAIN
 
-    def _check_can_send(self) -> None:
+    def _check_not_finalized(self) -> None:
         # corosync may never read a message that follows a finalize request.
         if self._finalized:
             raise BadHandle("this handle has been finalized")
 
     async def _send_message(self, turn: Turn, request: bytes, message: bytes) -> None:
         await self._order.wait(turn)
-        self._check_can_send()
+        self._check_not_finalized()
         # A cancelled trio task yields before it raises. If that happened in `send`, later messages could come
         # back while we still expect this one.
         await self._connection._check_connected()
@@ -542,7 +542,7 @@ class Cpg(Handle[CpgEvent]):
     async def _mcast_fragments(self, turn: Turn, message: bytes) -> None:
         # Receivers reassemble fragments per sender, so we must not interleave two messages.
         await self._order.hold(turn)
-        self._check_can_send()
+        self._check_not_finalized()
         self._sending_fragments = True
         try:
             start = 0

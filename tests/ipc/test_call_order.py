@@ -27,6 +27,7 @@ from votequorum_ipc import (
     blocking,
 )
 from votequorum_ipc._runtime.backend import checkpoint, current, move_on_after
+from votequorum_ipc.cmap import VALUE_MAXLEN
 from votequorum_ipc.ipc.transport import FLOW_CONTROL_PAUSED, FLOW_CONTROL_TRY_AGAIN
 
 KEY = "order.counter"
@@ -406,6 +407,21 @@ async def test_reads_follow_writes_during_listing(counter, turns):
         )
     assert results[0][KEY] == 7
     assert results[1::2] == [7, 8, {KEY: 9}, None, {KEY: "long" * 100}]
+
+
+@with_tasks
+async def test_long_values_precede_later_writes(counter):
+    old, new = b"o" * VALUE_MAXLEN, b"n" * VALUE_MAXLEN
+    counter.set(KEY, old)
+    async with Cmap.initialize() as cmap:
+        results = await run_in_order(
+            partial(cmap.items, KEY),
+            partial(cmap.set, KEY, new),
+            partial(cmap.get, KEY),
+            partial(cmap.get_all, [KEY]),
+            partial(cmap.set, KEY, "later"),
+        )
+    assert results == [{KEY: old}, None, new, {KEY: new}, None]
 
 
 def test_thread_reads_write_during_listing(counter, any_daemon):
