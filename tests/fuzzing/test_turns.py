@@ -28,14 +28,20 @@ SCRIPT = ServerScript()
 OTHER_TEST = f"""
 import contextlib, os, socket, sys, time, types
 from votequorum_ipc.addresses import locate
-from votequorum_ipc.fuzzing import turns
+from votequorum_ipc.fuzzing import serving, turns
 
 def sleep(seconds):
     print("waiting", flush=True)
     turns.time = time
 
-def reserve(service, address={ADDRESS!r}, command=()):
-    stack.enter_context(turns.turn_at(address, [service], command))
+def begin(service, address={ADDRESS!r}, command=()):
+    return stack.enter_context(turns.turn_at(address, [service], command))
+
+def reserve(*args, **kwargs):
+    begin(*args, **kwargs).narrow()
+
+def serve(command, services=None):
+    stack.enter_context(serving(command, {ADDRESS!r}, services=services))
 
 def listen(service):
     reserve(service)
@@ -49,6 +55,19 @@ with contextlib.ExitStack() as stack:
         exec(line)
         print("done", flush=True)
 """
+
+
+LISTENER = """
+import select, socket, sys
+listeners = [socket.create_server("\\0" + name, family=socket.AF_UNIX) for name in sys.argv[1:]]
+poller = select.poll()
+poller.register(sys.stdin, select.POLLHUP)  # Exit with the test, even if that is killed.
+poller.poll()
+"""
+
+
+def listener(*services):
+    return [sys.executable, "-c", LISTENER, *[f"{NAME}-{service}" for service in services]]
 
 
 class OtherTest:
@@ -122,7 +141,6 @@ def test_hostile_server_waits(other, clock):
     "use",
     [
         pytest.param(lambda: check_client(["true"], SCRIPT, address=ADDRESS), id="check_client"),
-        pytest.param(lambda: check_server(["true"], ADDRESS, (Connect(0, "cfg"),)), id="unused service"),
         pytest.param(lambda: enter(serving(["true"], ADDRESS)), id="serving"),
         pytest.param(lambda: enter(serving(["true"], f"@{NAME}-cpg")), id="no placeholder"),
         pytest.param(lambda: enter(serving(["server"], ADDRESS, services="cfg")), id="same command"),
@@ -132,6 +150,55 @@ def test_conflicting_use_waits(other, use):
     other.run("reserve('cpg', command=['server'])")
     with pytest.raises(WouldWait):
         use()
+
+
+def test_check_reserves_whole_address(other):
+    """Its server may listen for more services than the case uses."""
+    other.run("begin('cpg')")
+    with pytest.raises(WouldWait):
+        enter(hostile_server(SCRIPT, ADDRESS, services="cfg"))
+
+
+@pytest.mark.parametrize("services", [None, "shop"])
+def test_serving_reserves_its_sockets(other, c_server, services):
+    other.run(f"serve({listener('cart', 'shop')!r}, {services!r})")
+    try:
+        command = [c_server, f"{NAME}-votequorum", "shm", "none"]
+        check_server(command, ADDRESS, (Connect(0, "votequorum"),), timeout=DEADLINE)
+        for service in ["cart", "shop"]:
+            with pytest.raises(WouldWait):
+                check_server(["true"], ADDRESS, (Connect(0, service),), probe=bytes(16))
+    finally:
+        other.run("stack.close()")
+
+
+@pytest.mark.parametrize(("first", "services"), [("shop", None), ("cmap", "votequorum")])
+def test_unnamed_services_take_turns(other, first, services):
+    """The second server may need the same socket, and corosync's other services follow cmap."""
+    other.run(f"serve({listener(first)!r})")
+    try:
+        with pytest.raises(WouldWait):
+            enter(serving(["true"], ADDRESS, services=services))
+    finally:
+        other.run("stack.close()")
+
+
+def test_serving_ignores_other_tests_socket(other, monkeypatch):
+    """The other test's socket matches our pattern, and appears while our server is starting."""
+
+    def start_other_server(*args, **kwargs):
+        other.run("listen('cpg')")
+        return popen(*args, **kwargs)
+
+    popen = subprocess.Popen
+    monkeypatch.setattr(subprocess, "Popen", start_other_server)
+    with pytest.raises(RuntimeError, match="before listening"):
+        enter(serving(["sleep", "0.1"], f"@{NAME}{{service}}"))
+
+
+def test_command_may_be_a_path():
+    with pytest.raises(FileNotFoundError):
+        enter(serving(Path("/no/such/server"), ADDRESS))
 
 
 def test_same_file_waits(other, tmp_path, monkeypatch):

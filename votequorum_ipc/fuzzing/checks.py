@@ -12,7 +12,6 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import IO, Final
 
-from ..addresses import KNOWN_SERVICES
 from ..strategies import Frame, ServerScript
 from ..strategies.steps import Connect, Step
 from .command import Command
@@ -143,8 +142,7 @@ def check_server(
         raise error
 
     services = {step.service for step in steps if isinstance(step, Connect)}
-    # The server may listen for more services than this case uses.
-    with turn_at(address, services.union(KNOWN_SERVICES), command):
+    with turn_at(address, services, command):
         run_case(command, steps, timeout, check)
     _warn_if_shutdown_is_unchecked(server)
 

@@ -20,7 +20,7 @@ from ..strategies.services import Service, service_names
 from .processes import Stopwatch, describe_exit, is_busy, process_state, wait_for_exit
 from .sanitizers import excerpt_with_report, sanitizer_report, tolerated_sanitizers
 from .starting import Retries
-from .turns import turn_at
+from .turns import is_reserved, turn_at
 
 START_TIMEOUT: Final = 10.0
 """How long to wait for a server to start listening, in seconds."""
@@ -74,15 +74,15 @@ def serving(
     names = None
     if services is not None:
         names = service_names(services)
-    with (
-        turn_at(address, names or KNOWN_SERVICES, command),
-        started_server(command, address, names, env) as (process, _),
-    ):
-        served_addresses.append(address)
-        try:
-            yield process
-        finally:
-            served_addresses.remove(address)
+    with turn_at(address, names, command) as turn:
+        sockets_before = _listening()
+        with started_server(command, address, names, env) as (process, _):
+            turn.narrow(_sockets_in_use(address, names, sockets_before))
+            served_addresses.append(address)
+            try:
+                yield process
+            finally:
+                served_addresses.remove(address)
 
 
 @contextlib.contextmanager
@@ -148,9 +148,24 @@ def _is_ready(
         return True
     # We don't know the names of custom services, so accept any new socket that matches the address. More
     # sockets may follow, so also wait until the server is idle.
+    return bool(_new_sockets(address, sockets_before)) and not is_busy(process.pid)
+
+
+def _new_sockets(address: str, sockets_before: set[str]) -> set[str]:
+    """Return the new sockets that match an address, except those of other tests."""
     pattern = re.compile(".+".join(re.escape(part) for part in address.split("{service}")))
-    has_new_socket = any(pattern.fullmatch(name) for name in sockets - sockets_before)
-    return has_new_socket and not is_busy(process.pid)
+    matching = filter(pattern.fullmatch, _listening() - sockets_before)
+    unreserved = {name for name in matching if not is_reserved(name)}
+    return unreserved & _listening()  # Another test may have finished since the first listing.
+
+
+def _sockets_in_use(address: str, names: list[str] | None, sockets_before: set[str]) -> set[str]:
+    """Return the sockets of a server that has just become ready."""
+    sockets = _new_sockets(address, sockets_before)
+    if names is None and _services_among(sockets, address, KNOWN_SERVICES):
+        # We have only waited for the first service, and the others may follow.
+        sockets.update(address.replace("{service}", name) for name in KNOWN_SERVICES)
+    return sockets
 
 
 def _stop(process: subprocess.Popen[bytes]) -> None:

@@ -74,7 +74,8 @@ def hostile_server(
     """
     declarations = served_by(script, services)
     names = [service.name for service in declarations]
-    with turn_at(address, names), running_server(script, address, declarations) as server:
+    with turn_at(address, names) as turn, running_server(script, address, declarations) as server:
+        turn.narrow()
         yield server.address
 
 

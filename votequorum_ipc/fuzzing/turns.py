@@ -1,6 +1,10 @@
 """Make tests in different processes take turns at an address, as the workers of pytest-xdist must.
 
 Each of a server's sockets has a lock, so that "@shop" conflicts with "@{service}" if the service is "shop".
+We don't know all of a server's sockets before it has started, so the address as a whole has a lock too. A
+check holds it throughout. A block releases it once the server listens, because the block may be waiting for
+another process that uses another service.
+
 A lock is a bound abstract socket, which belongs to the network namespace and vanishes with its process. The
 names of two more kinds of socket describe the locks:
 
@@ -28,9 +32,13 @@ from typing import Final
 
 from .._process.procfs import own_lineage, own_proc_pid
 from .._runtime.forking import call_in_child, close_in_child, delays_fork
+from ..addresses import KNOWN_SERVICES
 
 _PREFIX: Final = "votequorum-ipc-turn-"
 _POLL_INTERVAL: Final = 0.01
+
+_UNKNOWN_SERVICE: Final = "*"
+"""Servers whose services we don't know take turns at this one, because they may need the same socket."""
 
 _holders: Final[dict[str, int]] = {}
 """The thread that has acquired each of this process's locks."""
@@ -38,49 +46,98 @@ _holders: Final[dict[str, int]] = {}
 call_in_child(_holders.clear)
 
 
+class Turn:
+    """The locks that a test holds. `lasting` are those that it needs until its server stops."""
+
+    def __init__(self, lasting: set[str]) -> None:
+        self._lasting = lasting
+        self._held: dict[str, contextlib.ExitStack] = {}
+
+    def acquire(self, locks: Iterable[str]) -> str | None:
+        """Acquire locks without waiting. Stop at the first that another test holds, and return it."""
+        pid = own_proc_pid() or os.getpid()
+        for lock in sorted(locks):
+            stack = self._held.setdefault(lock, contextlib.ExitStack())
+            if _bind(lock, stack):
+                _bind(f"{lock}-held-by-{pid}", stack)
+                stack.callback(_holders.pop, lock, None)
+                _holders[lock] = threading.get_ident()
+            elif not _is_nested(lock):
+                return lock
+        return None
+
+    def narrow(self, sockets: Iterable[str] = ()) -> None:
+        """Let other tests use the rest of the address, now that the server is listening.
+
+        Args:
+            sockets: Sockets to reserve, in addition to those of the services that the test has named.
+        """
+        locks = _socket_locks(sockets)
+        self.acquire(locks)
+        self.release(keep=self._lasting | locks)
+
+    def release(self, keep: Collection[str] = ()) -> None:
+        for lock, stack in self._held.items():
+            if lock not in keep:
+                stack.close()
+
+
 @contextlib.contextmanager
-def turn_at(address: str | None, services: Iterable[str], command: Iterable[object] = ()) -> Iterator[None]:
-    """Wait until no test in another process uses these services, and reserve them for a `with` block.
+def turn_at(address: str | None, services: Collection[str] | None, command: object = None) -> Iterator[Turn]:
+    """Wait until no test in another process uses these services, and reserve the address for a `with` block.
 
     Args:
         address: The server's address. None stands for a unique address, which needs no lock.
-        services: The names of the services.
+        services: The names of the services. If there are none, the server's services are unknown.
         command: A server that may listen for other services too, and so must not run twice at this address.
 
     Raises:
         RuntimeError: If waiting would deadlock.
     """
-    with contextlib.ExitStack() as stack:
-        if address:
-            locks = _lock_names(os.fspath(address), services, command)
-            while contended := _acquire_all(locks, stack):
-                stack.close()  # Its holder may need our other locks for a nested block.
-                _wait_for(contended, address)
-        yield
-
-
-def _lock_names(address: str, services: Iterable[str], command: Iterable[object]) -> list[str]:
-    resources = {address.replace("{service}", service) for service in services}
-    if not address.startswith("@") and "\0" not in address:
-        # Keep a relative path too. The kernel lists it without its directory, so `serving` sees a conflict.
-        resources |= {os.path.realpath(path) for path in resources}
+    if not address:
+        yield Turn(set())
+        return
+    address = os.fspath(address)
+    lasting = _service_locks(address, services or [_UNKNOWN_SERVICE])
     if command:
-        resources.add(" ".join([address, *map(str, command)]))
+        lasting.add(_lock_name(f"{address} {command!r}"))
+    locks = lasting | _socket_locks([address]) | _service_locks(address, services or KNOWN_SERVICES)
+    turn = Turn(lasting)
+    try:
+        while contended := turn.acquire(locks):
+            turn.release()  # Its holder may need our other locks for a nested block.
+            _wait_for(contended, address)
+        yield turn
+    finally:
+        turn.release()
+
+
+def is_reserved(socket_name: str) -> bool:
+    """Return whether a socket belongs to a test that we would have to wait for."""
+    return _is_contended(_lock_name(socket_name))
+
+
+def _service_locks(address: str, services: Iterable[str]) -> set[str]:
+    return _socket_locks(address.replace("{service}", service) for service in services)
+
+
+def _socket_locks(sockets: Iterable[str]) -> set[str]:
+    locks = set()
+    for name in sockets:
+        # Lock a relative path too. The kernel lists it without its directory, so `serving` sees a conflict.
+        locks.add(_lock_name(name))
+        if not name.startswith("@") and "\0" not in name:
+            locks.add(_lock_name(os.path.realpath(name)))
+    return locks
+
+
+def _lock_name(resource: str) -> str:
     # An address can already have the maximum length of a socket's name.
-    return sorted(hashlib.blake2s(os.fsencode(each), digest_size=12).hexdigest() for each in resources)
+    return hashlib.blake2s(os.fsencode(resource), digest_size=12).hexdigest()
 
 
-def _acquire_all(locks: Iterable[str], stack: contextlib.ExitStack) -> str | None:
-    """Acquire the locks until `stack` is closed. Return the first one that we must wait for, if any."""
-    pid = own_proc_pid() or os.getpid()
-    for lock in locks:
-        if _bind(lock, stack):
-            _bind(f"{lock}-held-by-{pid}", stack)
-            stack.callback(_holders.pop, lock, None)
-            _holders[lock] = threading.get_ident()
-        elif not _is_nested(lock):
-            return lock
-    return None
+def _is_contended(lock: str) -> bool:
+    return _is_bound(lock) and not _is_nested(lock)
 
 
 def _is_nested(lock: str) -> bool:
@@ -97,9 +154,10 @@ def _wait_for(lock: str, address: str) -> None:
         if held and _depends_on(lock, held):
             raise RuntimeError(
                 f"deadlock: the test that uses {address} is waiting for a server of this test to stop; "
-                "start the servers in the same order in all tests, or use different addresses"
+                "start the servers in the same order in all tests, for example by making one fixture "
+                "depend on the other"
             )
-        while _is_bound(lock) and not _is_nested(lock):
+        while _is_contended(lock):
             time.sleep(_POLL_INTERVAL)
 
     # `serving` must work without hypothesis.
