@@ -95,3 +95,14 @@ def test_way_back_keeps_quorum(start_cluster: StartCluster) -> None:
         assert "non-primary component" not in since_quorum
         # A returning node must only become quorate together with the survivor.
         assert re.findall(r"Members\[\d\]: (\d)", since_quorum)[0] == str(survivor.nodeid)
+
+
+@pytest.mark.parametrize("has_device", [False, True])
+def test_hint_while_waiting_for_all(start_daemon: StartDaemon, has_device: bool) -> None:
+    """With a quorum device, cancelling the wait can crash corosync, so we point to the rescue instead."""
+    nodes = (Node(1, "127.0.0.1", votes=3), Node(2, "127.0.0.2"))
+    device = Device(votes=1) if has_device else None
+    daemon = start_daemon(Config(nodes=nodes, device=device, quorum={"wait_for_all": 1}))
+    output = votequorum_ipc(daemon, "health").stdout
+    assert ("restoring-quorum.md" in output) == has_device
+    assert ("cancel_wait_for_all" in output) != has_device

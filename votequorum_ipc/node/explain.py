@@ -62,10 +62,14 @@ def _reasons(status: ClusterStatus, info: NodeInfo) -> Iterator[str]:
         yield _node_id_changed(status)
     if waits_for_all and present >= needed:
         # This comes last, so that the command is easy to copy.
-        yield (
-            "if the missing nodes are down and will stay down, cancel the wait: "
-            "votequorum-ipc cmap set quorum.cancel_wait_for_all u8 1 --yes"
-        )
+        yield f"if the missing nodes are down and will stay down, {_how_to_stop_waiting(info)}"
+
+
+def _how_to_stop_waiting(info: NodeInfo) -> str:
+    if info.qdevice_votes:
+        # With a quorum device, cancelling the wait can crash corosync 3.1.7.
+        return "follow docs/operations/restoring-quorum.md"
+    return "cancel the wait: votequorum-ipc cmap set quorum.cancel_wait_for_all u8 1 --yes"
 
 
 def _node_id_changed(status: ClusterStatus) -> str:
