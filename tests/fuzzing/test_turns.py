@@ -28,7 +28,8 @@ SCRIPT = ServerScript()
 OTHER_TEST = f"""
 import contextlib, os, socket, sys, time, types
 from votequorum_ipc.addresses import locate
-from votequorum_ipc.fuzzing import serving, turns
+from votequorum_ipc.fuzzing import check_server, serving, turns
+from votequorum_ipc.strategies.cases import Connect
 
 def sleep(seconds):
     print("waiting", flush=True)
@@ -150,6 +151,17 @@ def test_conflicting_use_waits(other, use):
     other.run("reserve('cpg', command=['server'])")
     with pytest.raises(WouldWait):
         use()
+
+
+def test_check_waits_for_unused_service(start_other):
+    start_other().run("reserve('cpg')")
+    assert start_other().run(f"check_server(['true'], {ADDRESS!r}, [Connect(0, 'cfg')])") == "waiting"
+
+
+def test_check_ignores_helpers_service(other, c_server):
+    other.run("listen('cpg')")
+    command = [c_server, f"{NAME}-votequorum", "shm", "none"]
+    check_server(command, ADDRESS, (Connect(0, "votequorum"),), timeout=DEADLINE)
 
 
 def test_check_reserves_whole_address(other):

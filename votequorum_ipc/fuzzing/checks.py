@@ -29,7 +29,7 @@ from .sanitizers import (
     valgrind_report,
 )
 from .server import IDLE_TIMEOUT, running_server, served_by
-from .turns import turn_at
+from .turns import possible_services, turn_at
 
 # isort: split
 # Keep these imports last. If hypothesis isn't installed, we want the import from `strategies` to fail first,
@@ -142,6 +142,8 @@ def check_server(
         raise error
 
     services = {step.service for step in steps if isinstance(step, Connect)}
+    if services:
+        services |= possible_services(address)
     with turn_at(address, services, command):
         run_case(command, steps, timeout, check)
     _warn_if_shutdown_is_unchecked(server)

@@ -30,7 +30,7 @@ from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
-from .._process.procfs import own_lineage, own_proc_pid
+from .._process.procfs import descendants_of, own_lineage, own_proc_pid
 from .._runtime.forking import call_in_child, close_in_child, delays_fork
 from ..addresses import KNOWN_SERVICES
 
@@ -110,6 +110,24 @@ def turn_at(address: str | None, services: Collection[str] | None, command: obje
         yield turn
     finally:
         turn.release()
+
+
+def possible_services(address: str) -> set[str]:
+    """Return the corosync services that a checked server may have, even if a case doesn't use them."""
+    if _holders:
+        return set()  # Within a block, waiting for a socket that we may not need could deadlock.
+    services = set()
+    for service in KNOWN_SERVICES:
+        locks = _service_locks(os.fspath(address), [service])
+        if not any(map(_is_held_by_descendant, locks)):  # A helper process may be waiting for this test.
+            services.add(service)
+    return services
+
+
+def _is_held_by_descendant(lock: str) -> bool:
+    if not _is_bound(lock):
+        return False
+    return any(_is_bound(f"{lock}-held-by-{pid}") for pid in descendants_of(own_proc_pid() or os.getpid()))
 
 
 def is_reserved(socket_name: str) -> bool:
