@@ -144,13 +144,17 @@ def test_hostile_server_waits(other, clock):
         pytest.param(lambda: check_client(["true"], SCRIPT, address=ADDRESS), id="check_client"),
         pytest.param(lambda: enter(serving(["true"], ADDRESS)), id="serving"),
         pytest.param(lambda: enter(serving(["true"], f"@{NAME}-cpg")), id="no placeholder"),
-        pytest.param(lambda: enter(serving(["server"], ADDRESS, services="cfg")), id="same command"),
     ],
 )
 def test_conflicting_use_waits(other, use):
-    other.run("reserve('cpg', command=['server'])")
+    other.run("reserve('cpg')")
     with pytest.raises(WouldWait):
         use()
+
+
+def test_same_command_waits(start_other):
+    start_other().run("reserve('cpg', command=['server'])")
+    assert start_other().run("serve(['server'], 'cfg')") == "waiting"
 
 
 def test_check_waits_for_unused_service(start_other):
@@ -185,12 +189,22 @@ def test_serving_reserves_its_sockets(other, c_server, services):
 
 
 @pytest.mark.parametrize(("first", "services"), [("shop", None), ("cmap", "votequorum")])
-def test_unnamed_services_take_turns(other, first, services):
+def test_unnamed_services_take_turns(other, start_other, first, services):
     """The second server may need the same socket, and corosync's other services follow cmap."""
     other.run(f"serve({listener(first)!r})")
     try:
-        with pytest.raises(WouldWait):
-            enter(serving(["true"], ADDRESS, services=services))
+        assert start_other().run(f"serve(['true'], {services!r})") == "waiting"
+    finally:
+        other.run("stack.close()")
+
+
+@pytest.mark.parametrize(("first", "second", "services"), [("shop", "cart", None), ("cmap", "cfg", "cfg")])
+def test_serving_ignores_helpers_server(other, c_server, first, second, services):
+    """The helper only stops its server after our block, so waiting would hang."""
+    other.run(f"serve({listener(first)!r})")
+    try:
+        with serving([c_server, f"{NAME}-{second}", "shm", "none"], ADDRESS, services=services) as server:
+            assert server.poll() is None
     finally:
         other.run("stack.close()")
 

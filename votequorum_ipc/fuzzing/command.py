@@ -20,7 +20,7 @@ from ..strategies.services import Service, service_names
 from .processes import Stopwatch, describe_exit, is_busy, process_state, wait_for_exit
 from .sanitizers import excerpt_with_report, sanitizer_report, tolerated_sanitizers
 from .starting import Retries
-from .turns import is_reserved, turn_at
+from .turns import LATER_SERVICES, is_reserved, turn_at
 
 START_TIMEOUT: Final = 10.0
 """How long to wait for a server to start listening, in seconds."""
@@ -164,7 +164,7 @@ def _sockets_in_use(address: str, names: list[str] | None, sockets_before: set[s
     sockets = _new_sockets(address, sockets_before)
     if names is None and _services_among(sockets, address, KNOWN_SERVICES):
         # We have only waited for the first service, and the others may follow.
-        sockets.update(address.replace("{service}", name) for name in KNOWN_SERVICES)
+        sockets.add(address.replace("{service}", LATER_SERVICES))
     return sockets
 
 

@@ -40,6 +40,9 @@ _POLL_INTERVAL: Final = 0.01
 _UNKNOWN_SERVICE: Final = "*"
 """Servers whose services we don't know take turns at this one, because they may need the same socket."""
 
+LATER_SERVICES: Final = "+"
+"""Stands for those of corosync's services that a running server may not have started yet."""
+
 _holders: Final[dict[str, int]] = {}
 """The thread that has acquired each of this process's locks."""
 
@@ -98,13 +101,17 @@ def turn_at(address: str | None, services: Collection[str] | None, command: obje
         yield Turn(set())
         return
     address = os.fspath(address)
+    wanted = set(services or KNOWN_SERVICES)
+    required = _socket_locks([address]) | _service_locks(address, wanted)
     lasting = _service_locks(address, services or [_UNKNOWN_SERVICE])
     if command:
         lasting.add(_lock_name(f"{address} {command!r}"))
-    locks = lasting | _socket_locks([address]) | _service_locks(address, services or KNOWN_SERVICES)
+    precautions = lasting - required
+    if not wanted.isdisjoint(KNOWN_SERVICES):
+        precautions |= _service_locks(address, [LATER_SERVICES])
     turn = Turn(lasting)
     try:
-        while contended := turn.acquire(locks):
+        while contended := turn.acquire(required | _except_descendants(precautions)):
             turn.release()  # Its holder may need our other locks for a nested block.
             _wait_for(contended, address)
         yield turn
@@ -122,6 +129,11 @@ def possible_services(address: str) -> set[str]:
         if not any(map(_is_held_by_descendant, locks)):  # A helper process may be waiting for this test.
             services.add(service)
     return services
+
+
+def _except_descendants(locks: Iterable[str]) -> set[str]:
+    """Omit the locks of our helper processes, which may be waiting for this test."""
+    return {lock for lock in locks if not _is_held_by_descendant(lock)}
 
 
 def _is_held_by_descendant(lock: str) -> bool:
