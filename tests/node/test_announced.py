@@ -5,12 +5,14 @@ from __future__ import annotations
 import pytest
 
 from votequorum_ipc import (
+    KeyChange,
     MembershipChanged,
     NodelistNotification,
     QuorumNodelistNotification,
     QuorumType,
     QuorumV1Notification,
     RingId,
+    TrackType,
 )
 from votequorum_ipc.node.announced import Announced
 
@@ -39,3 +41,20 @@ def test_subscribing_while_ring_forms(reported):
     assert announced.undecided
     announced.apply([QuorumV1Notification(quorate=True, ring_id=ring, members=members)])
     assert not announced.undecided
+
+
+def test_reload_is_applied_as_a_whole():
+    """A watcher can read a reload's first notifications before corosync has sent the others."""
+    keys = {"nodelist.node.0.nodeid": 1, "nodelist.node.1.nodeid": 2, "nodelist.node.2.nodeid": 3}
+    announced = Announced([].append, keys, QuorumType.FREE, by_quorum=True)
+    notifications = [
+        ("config.reload_in_progress", TrackType.ADD, None, 1),
+        ("nodelist.node.2.nodeid", TrackType.DELETE, 3, None),
+        ("nodelist.node.1.nodeid", TrackType.MODIFY, 2, 3),
+        ("config.reload_in_progress", TrackType.MODIFY, 1, 0),
+    ]
+    listed = []
+    for key, change, old, new in notifications:
+        announced.apply([KeyChange(track=1, key=key, change=change, old=old, new=new)])
+        listed.append([node.node_id for node in announced.status(None, []).configured])
+    assert listed == [[1, 2, 3], [1, 2, 3], [1, 2, 3], [1, 3]]

@@ -148,7 +148,7 @@ async def test_quorum_is_reported_if_cmap_fails(daemon: Daemon, monkeypatch: pyt
         handles.append(cmap)
         raise TryAgain
 
-    monkeypatch.setattr(Cmap, "items", fail)
+    monkeypatch.setattr("votequorum_ipc.node.follow.read_nodelist", fail)
     async with open_follower(None) as follower:
         with pytest.raises(BadHandle):
             handles[0].fileno()  # The handle is closed, because no task would read its events.

@@ -156,6 +156,7 @@ async def _export_once(observer: Observer, textfile: Path | None, ring_id: bool)
 
     from ..exporter.serving import Poller
 
+    observer.watcher.services.tracks_reloads = False
     async with observer:
         poller = Poller(observer, ring_id=ring_id, warn=LossyOutput().error)
         overview = await poller.poll()

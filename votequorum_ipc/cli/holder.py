@@ -57,7 +57,7 @@ async def _find_holder(group: LockGroup) -> int:
     listener.on_work_stopped(boottime(), final=True)
     deadline = math.inf
     async with contextlib.aclosing(group):
-        await group.connect()
+        await group.connect(track_reloads=False)
         while listener.holder is None:
             if listener.quorate is False:
                 raise NotExist("the lock holder is unknown, because this node has no quorum")

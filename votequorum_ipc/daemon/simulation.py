@@ -49,6 +49,7 @@ The address is a string containing "{service}", or None to listen on corosync's 
 _Listeners = dict[NodeService, Listener]
 
 _RELOAD_IN_PROGRESS: Final = ("config.totemconfig_reload_in_progress", "config.reload_in_progress")
+_RELOAD_COUNT: Final = "runtime.services.cfg.3.rx"
 _RELOAD_STATUS: Final = "config.reload_status"
 _RELOAD_ERROR: Final = "config.reload_error_message"
 
@@ -318,6 +319,9 @@ class Simulation:
             ValueError: If the configuration is invalid, omits a running node, or changes the provider.
             OSError: If `read_config` cannot read the file.
         """
+        for local in self._local.values():
+            count = local.icmap.number(_RELOAD_COUNT, ValueType.UINT64) or 0
+            local.icmap.put(_RELOAD_COUNT, Key.of(ValueType.UINT64, count + 1))
         for key in _RELOAD_IN_PROGRESS:
             self._publish(key, Key.of(ValueType.UINT8, 1))
         status = CsErrorCode.OK

@@ -45,7 +45,7 @@ from ..types import (
     parse_tie_breaker,
 )
 from .margin import margin, takes_part
-from .nodelist import Nodelist
+from .nodelist import RELOADING, Nodelist
 from .qnetd_vote import QNETD_KEYS
 
 _PROVIDER: Final = "quorum.provider"
@@ -104,6 +104,9 @@ class Announced:
         can update before it announces the next decision."""
         self.keys = keys
         self._nodelist = Nodelist(keys)
+        self._is_reloading = False
+        self._key_changes: dict[str, Value | None] = {}
+        """The changes of a reload whose last notification has yet to arrive."""
         self._quorum_type = quorum_type
         self._has_quorum_service = by_quorum
         self._has_votequorum = quorum_type is QuorumType.SET
@@ -139,7 +142,7 @@ class Announced:
             return
         for event in events:
             if isinstance(event, KeyChange):
-                self._nodelist.change(event.key, event.new)
+                self._apply_key_change(event)
             else:
                 self._apply_quorum_event(event)
         self._finish_update()
@@ -171,6 +174,17 @@ class Announced:
         self._cached_status = None
         for node_id, name in self._nodelist.renamed():
             self._emit(NameChanged(node_id, name))
+
+    def _apply_key_change(self, event: KeyChange) -> None:
+        """Apply the changes of a reload together, so that no status mixes two node lists."""
+        if event.key == RELOADING:
+            self._is_reloading = bool(event.new)
+        else:
+            self._key_changes[event.key] = event.new
+        if not self._is_reloading:
+            for key, value in self._key_changes.items():
+                self._nodelist.change(key, value)
+            self._key_changes.clear()
 
     def _apply_quorum_event(self, event: Any) -> None:
         match event:

@@ -58,7 +58,8 @@ from ..votequorum import Votequorum
 from .announced import STATUS_KEYS, Announced
 from .explain import is_failure, why_undecided
 from .failover import TIMEOUT_KEYS, TIMEOUT_PREFIXES, FailoverTimes
-from .nodelist import PREFIX
+from .nodelist import PREFIX, RELOADING
+from .nodelist_reader import read_nodelist
 from .pending import CONFIRM_INTERVAL, PendingDecision, tracked_pending
 from .ring_check import RingCheck
 from .services import ATTEMPT_TIMEOUTS, ReconnectBackoff, Services
@@ -219,7 +220,7 @@ class Follower:
         self._announced.add_keys(await self._try_cmap())
 
     async def _connect_cmap(self) -> dict[str, Value]:
-        """Connect to cmap, and start tracking the node list and the timeouts.
+        """Connect to cmap, and track the node list and the timeouts unless this is a one-shot query.
 
         Return the current values of the `nodelist.` keys, and of the keys in `STATUS_KEYS` and
         `TIMEOUT_KEYS`.
@@ -229,10 +230,10 @@ class Follower:
             cmap = await stack.enter_async_context(
                 Cmap.initialize(address=address, server_uids=self.services.server_uids)
             )
-            for prefix in (PREFIX, *TIMEOUT_PREFIXES):
-                await cmap.track_add(prefix, ALL_TRACK_TYPES)
-            keys = await cmap.items(PREFIX)
-            keys |= await cmap.get_all([*STATUS_KEYS, *TIMEOUT_KEYS])
+            if self.services.tracks_reloads:
+                for prefix in (RELOADING, PREFIX, *TIMEOUT_PREFIXES):
+                    await cmap.track_add(prefix, ALL_TRACK_TYPES)
+            keys = await read_nodelist(cmap, [*STATUS_KEYS, *TIMEOUT_KEYS])
             if self._is_closed:
                 raise BadHandle("the connection is closed")
             self._cmap = cmap
@@ -581,12 +582,15 @@ async def open_follower(
     address: Address,
     server_uids: Collection[int] | None = None,
     record: Callable[[Change], None] = lambda _: None,
+    *,
+    tracks_reloads: bool = True,
 ) -> AsyncIterator[Follower]:
-    """Open a follower with its own `Services`, for one-shot queries."""
+    """Open a follower with its own `Services`, which explains `tracks_reloads`."""
     async with (
         contextlib.aclosing(Services(address, server_uids)) as services,
         contextlib.aclosing(Follower(services, record, tracked_pending())) as follower,
     ):
+        services.tracks_reloads = tracks_reloads
         await follower.connect()
         yield follower
 
@@ -612,5 +616,5 @@ async def cluster_status(
         TryAgain: If the daemon is temporarily unable to respond. If the token stays lost for about ten
             seconds, this is the subclass `BeingDecided`.
     """
-    async with open_follower(address, server_uids) as follower:
+    async with open_follower(address, server_uids, tracks_reloads=False) as follower:
         return await follower.read()

@@ -14,9 +14,13 @@ from typing import Final
 from ..types import Value
 
 PREFIX: Final = "nodelist."
+LOCAL_POSITION: Final = "nodelist.local_node_pos"
 
-_LINK_NUMBERS: Final = range(8)
-"""The valid link numbers. A cluster need not use link 0."""
+RELOADING: Final = "config.reload_in_progress"
+"""A reload sets this key to 1 before it changes any setting, and to 0 afterwards, even if it fails."""
+
+ADDRESS_FIELDS: Final = tuple(f"ring{number}_addr" for number in range(8))
+"""The fields for a node's address on each link. A cluster need not use link 0."""
 
 _NODEID_KEY: Final = re.compile(r"(nodelist\.node\.\d+\.)nodeid")
 
@@ -33,8 +37,8 @@ def listed_nodes(keys: Mapping[str, Value]) -> dict[int, tuple[str, str]]:
 
 
 def _first_address(keys: Mapping[str, Value], prefix: str) -> str:
-    for number in _LINK_NUMBERS:
-        address = _get_string(keys, f"{prefix}ring{number}_addr")
+    for field in ADDRESS_FIELDS:
+        address = _get_string(keys, prefix + field)
         if address:
             return address
     return ""
@@ -47,7 +51,7 @@ def _get_string(keys: Mapping[str, Value], key: str) -> str:
 
 def local_node_id(keys: Mapping[str, Value]) -> int:
     """Return the local node's id, or 0 if the node list does not identify it."""
-    position = keys.get("nodelist.local_node_pos")
+    position = keys.get(LOCAL_POSITION)
     if not isinstance(position, int):
         return 0
     node_id = keys.get(f"nodelist.node.{position}.nodeid")
@@ -58,7 +62,7 @@ class Nodelist:
     """A node list that is updated from cmap notifications.
 
     Args:
-        keys: All keys under `PREFIX`. The dictionary is updated in place, and may contain other keys too.
+        keys: The result of `read_nodelist`. The dictionary is updated in place.
     """
 
     def __init__(self, keys: dict[str, Value]) -> None:

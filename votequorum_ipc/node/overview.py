@@ -186,6 +186,7 @@ async def observe_once(address: str | None, seconds: float, *, with_versions: bo
     """
     deadline = current_time() + seconds
     async with aclosing(_create_watcher(address, None, seconds, share=1)) as watcher:
+        watcher.services.tracks_reloads = False
         view = await watcher.current()
         if view.reported is None and view.error is not None:
             return Overview(None, errors={"quorum": view.error}, view=view)
@@ -304,7 +305,7 @@ async def read_once(
     Raises:
         CsError: See `cluster_status` for the possible errors.
     """
-    async with open_follower(address, server_uids) as follower:
+    async with open_follower(address, server_uids, tracks_reloads=False) as follower:
         for _ in range(_MAX_ATTEMPTS):
             status = await follower.read(decided_within)
             reading = _Reading(follower.services, link_seconds)

@@ -19,7 +19,8 @@ from ..cmap import Cmap
 from ..cpg import Cpg
 from ..errors import FailedOperation, InvalidParam, Library, NotSupported, Timeout
 from ..ipc import wait_for_any
-from ..node.nodelist import PREFIX, listed_nodes
+from ..node.nodelist import RELOADING, listed_nodes
+from ..node.nodelist_reader import read_nodelist
 from ..quorum import Quorum
 from ..types import (
     ALL_TRACK_TYPES,
@@ -41,8 +42,6 @@ _MAX_NAME_LENGTH: Final = 128 - len(_GROUP_PREFIX)
 
 _CLOSE_TIMEOUT: Final = 1.5
 """Seconds to wait for an unresponsive corosync when closing the connections."""
-
-_RELOAD_KEY: Final = "config.reload_in_progress"
 
 
 class LockGroup:
@@ -81,8 +80,11 @@ class LockGroup:
         """Whether the configuration may have changed. The caller clears this flag once it has reread the
         configuration."""
 
-    async def connect(self) -> Self:
+    async def connect(self, *, track_reloads: bool = True) -> Self:
         """Connect to corosync and join the group.
+
+        Args:
+            track_reloads: Whether a reload sets `config_changed`. See `Services.tracks_reloads` for the cost.
 
         Raises:
             NotSupported: corosync is older than 3.1.0.
@@ -99,8 +101,9 @@ class LockGroup:
                 await self.votequorum.trackstart()
 
             self.cmap = await enter(Cmap.initialize(address=sibling(address, "cmap")))
-            await self.cmap.track_add(_RELOAD_KEY, ALL_TRACK_TYPES)
-            nodes = listed_nodes(await self.cmap.items(PREFIX))
+            if track_reloads:
+                await self.cmap.track_add(RELOADING, ALL_TRACK_TYPES)
+            nodes = listed_nodes(await read_nodelist(self.cmap))
             for node_id, (name, _) in nodes.items():
                 self.names[node_id] = name
 

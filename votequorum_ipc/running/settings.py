@@ -11,7 +11,7 @@ from collections.abc import Collection, Mapping
 from typing import Final, NamedTuple
 
 from ..node.failover import MODEL, TIMEOUT_KEYS, FailoverTimes
-from ..node.nodelist import PREFIX
+from ..node.nodelist_reader import read_nodelist
 from ..node.votes import MAX_VOTES, member_votes, node_votes
 from ..types import FEATURES, InfoFlags, NodeInfo, RingId, Value
 from .group import LockGroup
@@ -38,19 +38,18 @@ class Settings(NamedTuple):
 
 async def read_settings(group: LockGroup, stop_within: float, at_startup: bool) -> Settings:
     """Query corosync for the settings that affect a lock."""
-    nodelist = await group.cmap.items(PREFIX)
-    keys = await group.cmap.get_all((*TIMEOUT_KEYS, _ALGORITHM))
+    keys = await read_nodelist(group.cmap, (*TIMEOUT_KEYS, _ALGORITHM))
     info = None
     majority_ring = None
     if group.votequorum is not None:
         info = await group.votequorum.getinfo()
         # getinfo doesn't say which ring its total is for, so we add up the members' votes ourselves.
         decision = group.decision
-        if decision is not None and is_majority(decision.members, nodelist, info.qdevice_votes):
+        if decision is not None and is_majority(decision.members, keys, info.qdevice_votes):
             majority_ring = decision.ring_id
     times = FailoverTimes.of(keys)
     terms = Terms(lease=times.total, stop_within=stop_within, device=_DEVICE_TIMEOUT_FACTOR * times.device)
-    reason = unsafe_reason(info, nodelist, strict=at_startup and not terms.device)
+    reason = unsafe_reason(info, keys, strict=at_startup and not terms.device)
     return Settings(terms, reason, device_warning(keys), majority_ring)
 
 
