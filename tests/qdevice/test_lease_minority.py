@@ -6,6 +6,7 @@ import contextlib
 import logging
 import re
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -14,9 +15,9 @@ import pytest
 import trio
 
 from harness.config import Config, Device, Node
-from harness.waiting import DEADLINE
-from tests.conftest import StartDaemon
-from votequorum_ipc import Cfg, Votequorum
+from harness.waiting import DEADLINE, eventually_async
+from tests.conftest import StartCluster, StartDaemon
+from votequorum_ipc import Cfg, Cmap, ValueType, Votequorum
 from votequorum_ipc.qdevice import Ballot, Lease, QuorumDevice, run_qdevice, settings
 from votequorum_ipc.testing import DeviceConfig, SimulatedCluster, simulated_cluster
 
@@ -77,7 +78,7 @@ async def test_master_wins_keeps_minority_vote(tmp_path: Path) -> None:
             assert cluster.model.node(1).quorate
 
 
-@pytest.mark.parametrize("expected_votes", [4, 5, 6, 7])
+@pytest.mark.parametrize("expected_votes", [4, 6, 7])
 async def test_setexpected_keeps_minority_vote(tmp_path: Path, expected_votes: int) -> None:
     """A node that has just started expects 5 votes, so these values lie on both sides of that."""
     async with (
@@ -104,6 +105,84 @@ async def test_reload_is_not_taken_for_setexpected(tmp_path: Path) -> None:
         assert MINORITY in (await device.ballot()).reason
 
 
+@pytest.mark.parametrize(("nodes", "votes"), [(5, 1), (6, 2), (7, 3)])
+@pytest.mark.parametrize("changed_on", [1, 2])
+async def test_key_change_is_no_override(tmp_path: Path, nodes: int, votes: int, changed_on: int) -> None:
+    """A key change resets the expected votes on all members, but only shows in one node's cmap."""
+    async with (
+        simulated_cluster(nodes, device=DeviceConfig(votes=votes)) as cluster,
+        lease(tmp_path, address=cluster.address(1)) as device,
+        Cmap.initialize(address=cluster.address(changed_on)) as cmap,
+        await cluster.connect(1) as votequorum,
+    ):
+        cluster.kill(*range(3, nodes + 1))
+        await device.ballot()
+        await cmap.set("quorum.device.timeout", 20_000, ValueType.UINT32)
+        assert MINORITY in (await device.ballot()).reason
+        assert (await votequorum.getinfo()).node_expected_votes == nodes
+
+
+@pytest.mark.slow
+async def test_corosync_remote_key_change(start_cluster: StartCluster, tmp_path: Path) -> None:
+    nodes = tuple(Node(nodeid) for nodeid in range(1, 6))
+    cluster = start_cluster(Config(nodes=nodes, device=Device(model="votequorum-ipc", votes=1)))
+    for nodeid in (3, 4, 5):
+        cluster[nodeid].discard()
+    await cluster.until_agreed()
+    with cluster[1].namespace():
+        async with lease(tmp_path) as device:
+            assert MINORITY in (await device.ballot()).reason
+            cluster[2].run(["corosync-cmapctl", "-s", "quorum.device.timeout", "u32", "20000"], check=True)
+            await eventually_async(
+                lambda: (cluster[1].info() or {}).get("node_expected_votes") == 5,
+                otherwise=cluster.describe,
+            )
+            assert MINORITY in (await device.ballot()).reason
+
+
+async def next_vote(device: QuorumDevice, vote: Lease) -> bool:
+    decision = await vote(await device.next_view(interval=0))
+    await device.cast(decision)
+    return decision
+
+
+@pytest.mark.usefixtures("long_cmap_timeout")
+async def test_override_raised_to_initial_value(tmp_path: Path) -> None:
+    """corosync adds the device's votes to the operator's value. A reload ends the override immediately."""
+    vote = Lease(tmp_path)
+    async with simulated_cluster(6, expected_votes=4, device=DeviceConfig(votes=2)) as cluster:
+        cluster.kill(3, 4, 5, 6)
+        async with await cluster.connect(1) as votequorum:
+            await votequorum.setexpected(2)
+            assert (await votequorum.getinfo()).node_expected_votes == 4
+        async with QuorumDevice("lease", address=cluster.address(1)) as device:
+            assert await next_vote(device, vote)
+            cluster.reload(cluster.config)
+            assert not await next_vote(device, vote)
+
+
+@pytest.mark.usefixtures("long_cmap_timeout")
+async def test_lower_initial_value_is_no_override(tmp_path: Path) -> None:
+    """The first view after a reload must not compare the new expected votes with the old file's."""
+    vote = Lease(tmp_path)
+    async with simulated_cluster(5, expected_votes=6, device=DeviceConfig(votes=1)) as cluster:
+        cluster.kill(3, 4, 5)
+        async with QuorumDevice("lease", address=cluster.address(1)) as device:
+            assert not await next_vote(device, vote)
+            cluster.reload(replace(cluster.config, expected_votes=None))
+            assert not await next_vote(device, vote)
+
+
+async def test_device_votes_are_polled(tmp_path: Path) -> None:
+    async with simulated_cluster(3, device=DeviceConfig(votes=1)) as cluster:
+        start_alone(cluster)
+        address = cluster.address(1)
+        async with lease(tmp_path, address=address) as device, Cmap.initialize(address=address) as cmap:
+            assert MINORITY in (await device.ballot()).reason
+            await cmap.set("quorum.device.votes", 2, ValueType.UINT32)
+            assert (await device.ballot()).vote
+
+
 async def test_corosync_reload_and_setexpected(start_daemon: StartDaemon, tmp_path: Path) -> None:
     """One of three real nodes starts alone."""
     nodes = tuple(Node(nodeid, f"127.0.0.{nodeid}") for nodeid in (1, 2, 3))
@@ -121,6 +200,8 @@ async def test_corosync_reload_and_setexpected(start_daemon: StartDaemon, tmp_pa
             await votequorum.setexpected(4)
             await device.ballot()
             await votequorum.setexpected(3)
+            assert MINORITY in (await device.ballot()).reason, "the initial value is no override"
+            await votequorum.setexpected(1)
             assert (await device.ballot()).vote
             await cfg.reload_config()
             assert MINORITY in (await device.ballot()).reason

@@ -41,7 +41,6 @@ from ..node.votes import ConfiguredVotes
 from ..retry import Backoff, retry
 from ..types import (
     DispatchFlags,
-    ExpectedVotesNotification,
     InfoFlags,
     NodeInfo,
     NodelistNotification,
@@ -237,6 +236,7 @@ class QuorumDevice:
             await self._votequorum.dispatch(DispatchFlags.ALL)
             self._round = self._schedule.start_round(steady_time())
             info = await retry(self._votequorum.getinfo, deadline=_loop_deadline(self._round))
+            await self._settings.confirm_override(self._schedule.members, info)
             await self._votequorum.dispatch(DispatchFlags.ALL)
             await retry(self._correct_old_vote, deadline=_loop_deadline(self._round))
             if self._schedule.is_current(self._round):
@@ -359,7 +359,6 @@ class QuorumDevice:
             self._connect,
             nodelist_notify=self._on_nodelist,
             quorum_notify=self._on_quorum,
-            expectedvotes_notify=self._on_expected_votes,
         )
         try:
             votequorum = await retry(connect, deadline=deadline)
@@ -415,9 +414,6 @@ class QuorumDevice:
 
     def _on_quorum(self, event: QuorumNotification) -> None:
         self._last_vote.on_quorum(event.quorate, steady_time())
-
-    def _on_expected_votes(self, event: ExpectedVotesNotification) -> None:
-        self._settings.announced_expected_votes = event.expected_votes
 
     def _warn_if_unsafe(self) -> None:
         """Log a warning if the configured votes are unsafe, unless we have already checked them."""

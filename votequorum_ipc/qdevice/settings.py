@@ -10,7 +10,6 @@ corosync 3.1.7.
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Awaitable, Callable, Collection
 from typing import Final, TypeVar
 
@@ -20,6 +19,7 @@ from ..errors import CsError, TryAgain
 from ..ipc import Address
 from ..node.failover import MODEL, TIMEOUT_KEYS, FailoverTimes
 from ..node.nodelist import PREFIX
+from ..node.nodelist_reader import read_nodelist
 from ..node.services import Services
 from ..node.votes import VOTE_KEYS, ConfiguredVotes
 from ..types import ALL_TRACK_TYPES, FEATURES, InfoFlags, NodeInfo, Value
@@ -33,11 +33,12 @@ _READ_TIMEOUT: Final = 0.25
 _NODELIST_TIMEOUT: Final = 1.0
 """Seconds to wait for the node list, which takes one request per key."""
 
-_RECONFIGURING_PREFIXES: Final = (PREFIX, "quorum.", "config.totemconfig_reload_in_progress")
-"""If one of these keys changes, votequorum rereads its configuration and resets the expected votes."""
-
 _BARRIER: Final = "runtime.votequorum.ev_barrier"
-"""The expected votes as of the last start, reload or setexpected."""
+"""The expected votes as of the last start, reload, setexpected, or change to a `quorum.` key."""
+
+_POLLED_KEYS: Final = (*TIMEOUT_KEYS, *VOTE_KEYS, _BARRIER)
+"""We poll these keys, because a tracker of `quorum.` makes corosync read freed memory when an operator sets
+`quorum.cancel_wait_for_all`."""
 
 MODEL_NOT_SET: Final = (
     f"{MODEL} is not set, so a quorum device has no votes on this node; once all nodes are up, add a device "
@@ -63,21 +64,18 @@ class Settings:
         """Whether quorum.device.model is known to be unset."""
         self.votes: ConfiguredVotes | None = None
         """The configured votes, or None if we have not been able to read them."""
-        self.announced_expected_votes = 0
-        """The value in votequorum's last notification about expected votes. The caller sets this."""
         self._services = Services(address, server_uids)
         self._cmap_failed = False
         """Whether the last read failed with an error, as opposed to succeeding or timing out."""
         self._tracking: Cmap | None = None
-        """The connection on which we track `_RECONFIGURING_PREFIXES`."""
+        """The connection on which we track the node list."""
         self._votes_outdated = True
-        self._reset_by_reload = False
-        """Whether a reload has reset the expected votes, and they haven't risen since."""
-        self._barrier: Value | None = None
+        self._keys: dict[str, Value] = {}
+        """The node list and `_POLLED_KEYS`, from which `votes` was computed."""
 
     async def refresh(self) -> Timeouts:
         """Reread the settings if cmap is responding, and return the timeouts."""
-        keys = await self._query(lambda cmap: cmap.get_all((*TIMEOUT_KEYS, _BARRIER)), _READ_TIMEOUT)
+        keys = await self._query(lambda cmap: cmap.get_all(_POLLED_KEYS), _READ_TIMEOUT)
         if keys is not None:
             self.failover = FailoverTimes.of(keys)
             defaults = Timeouts()
@@ -86,15 +84,24 @@ class Settings:
                 sync_timeout=self.failover.decision or defaults.sync_timeout,
             )
             self.model_missing = not keys.get(MODEL)
-            self._barrier = keys.get(_BARRIER)
+            if any(keys.get(name) != self._keys.get(name) for name in _POLLED_KEYS):
+                self._votes_outdated = True
             await self._query(self._refresh_votes, _NODELIST_TIMEOUT)
         return self.timeouts
+
+    async def confirm_override(self, members: Collection[int], info: NodeInfo) -> None:
+        """Refresh the settings if a minority is about to get the vote because of setexpected.
+
+        The expected votes may have been reset since the last poll, which outdated settings can't show.
+        """
+        votes = self.votes
+        if votes is not None and self._is_overridden(votes, info) and votes.minority_reason(members, info):
+            await self.refresh()
 
     def minority_reason(self, members: Collection[int], info: NodeInfo) -> str:
         """Explain why the device's vote could make a minority quorate, or return "" if it may vote.
 
-        master_wins and setexpected exist to make a minority quorate, so we don't object to them. Call this
-        for every view, because it keeps track of reloads.
+        master_wins and setexpected exist to make a minority quorate, so we don't object to them.
         """
         if InfoFlags.QDEVICE_MASTER_WINS in info.flags:
             return ""
@@ -104,43 +111,36 @@ class Settings:
                 return ""
             return "corosync has not reported the node list yet"
 
-        initial = self.votes.initial_expected
-        if info.node_expected_votes > initial:
-            self._reset_by_reload = False
-        self._read_key_changes()
-        if not self.votes.tracking and self._is_set_by_operator(info.node_expected_votes, initial):
+        if self._is_overridden(self.votes, info):
             return ""
         return self.votes.minority_reason(members, info)
 
-    def _is_set_by_operator(self, expected_votes: int, initial: int) -> bool:
+    def _is_overridden(self, votes: ConfiguredVotes, info: NodeInfo) -> bool:
         """Return whether the expected votes are the result of setexpected."""
+        if votes.tracking:
+            return False
+        expected_votes = info.node_expected_votes
+        initial = votes.initial_expected
         if expected_votes < initial:
             return True
+        barrier = self._keys.get(_BARRIER)
         if expected_votes > initial:
-            return expected_votes == self._barrier
-        # A node that has just started has this value too, but then there was no notification.
-        return expected_votes == self.announced_expected_votes and not self._reset_by_reload
+            return expected_votes == barrier
+        # A start, a reload or a key change on any member also results in the initial value. It only counts
+        # if corosync has raised the operator's lower value to it.
+        return isinstance(barrier, int) and barrier < initial
 
     async def _refresh_votes(self, cmap: Cmap) -> None:
         if cmap is not self._tracking:
-            for prefix in _RECONFIGURING_PREFIXES:
-                await cmap.track_add(prefix, ALL_TRACK_TYPES)
+            await cmap.track_add(PREFIX, ALL_TRACK_TYPES)
             self._tracking = cmap
             self._votes_outdated = True
-        self._read_key_changes()
+        while cmap.next_event_nowait() is not None:
+            self._votes_outdated = True
         if self._votes_outdated:
-            keys = await cmap.items(PREFIX) | await cmap.get_all(VOTE_KEYS)
-            self.votes = ConfiguredVotes.of(keys)
+            self._keys = await read_nodelist(cmap, _POLLED_KEYS)
+            self.votes = ConfiguredVotes.of(self._keys)
             self._votes_outdated = False
-
-    def _read_key_changes(self) -> None:
-        if self._tracking is None:
-            return
-        # If the connection was lost, the next refresh replaces it.
-        with contextlib.suppress(CsError):
-            while self._tracking.next_event_nowait() is not None:
-                self._votes_outdated = True
-                self._reset_by_reload = True
 
     async def explain_rejection(self, flags: InfoFlags) -> str:
         """Explain which setting made votequorum reject the device. Return "" if the cause is unknown.
@@ -148,7 +148,7 @@ class Settings:
         Args:
             flags: This node's flags from `getinfo`.
         """
-        keys = await self._query(lambda cmap: cmap.items("quorum."), _READ_TIMEOUT)
+        keys = await self._query(lambda cmap: cmap.get_all((MODEL, *VOTE_KEYS)), _READ_TIMEOUT)
         if keys is None:
             return ""
         if MODEL not in keys:
