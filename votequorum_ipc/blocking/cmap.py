@@ -65,6 +65,10 @@ class Cmap(Handle[KeyChange]):
 
         Keys that other clients add or delete during the call may or may not be included.
 
+        If corosync.conf is reloaded during the call, and the reload deletes a key under `prefix`, corosync
+        can lose that key or crash. Every reload deletes and recreates `nodelist.local_node_pos`. In a program
+        that reads the configuration repeatedly, pass the key names to `get_all` instead.
+
         Raises:
             MessageError: The daemon returned more than `MAX_LISTED_KEYS` keys.
         """
@@ -73,7 +77,7 @@ class Cmap(Handle[KeyChange]):
     def items(self, prefix: str = "", *, timeout: float | None = None) -> dict[str, Value]:
         """Return all keys that start with `prefix`, with their values.
 
-        Keys that are deleted during the call are omitted.
+        Keys that are deleted during the call are omitted. This has the same risk during a reload as `keys`.
         """
         return self._run(self._handle.items(prefix), timeout)
 
@@ -138,6 +142,11 @@ class Cmap(Handle[KeyChange]):
 
         If this call is cancelled, the tracker is removed from the daemon, but you may still receive events
         that it has already produced.
+
+        While a client tracks the prefix `quorum.`, or a shorter one that covers it, setting
+        `quorum.cancel_wait_for_all` can crash corosync. Track single keys or longer prefixes instead.
+
+        corosync leaks about 40 bytes for each tracker that still exists when its client disconnects.
 
         Args:
             key: The name of a key, or a prefix if `changes` includes PREFIX.

@@ -11,6 +11,7 @@ from collections.abc import Collection
 from itertools import pairwise
 from typing import Final
 
+from ..cluster import ClusterConfig
 from .devices import DeviceKind, DeviceModel
 from .events import DeviceReturns
 from .failures import FailureAnalysis
@@ -119,6 +120,24 @@ def device_assumption(
     if needs_exclusion:
         duties.append("never votes for two partitions at the same time")
     return f"the quorum device {' and '.join(duties)}"
+
+
+def conflicts_with_lease(config: ClusterConfig, kind: DeviceKind | None) -> bool:
+    """Return whether wait_for_all is on, and the survivors of some crash need an unknown device's vote.
+
+    A `Lease` pauses its vote during a takeover, and any loss of quorum restarts the wait for all nodes.
+    """
+    if not config.wait_for_all or device_kind(config) is not None:
+        return False
+    cluster = HealthyCluster(config, kind)
+    if cluster.device is None or cluster.device.is_qnetd:
+        return False
+    analysis = FailureAnalysis(cluster)
+    crashes = [members[:1] for members in cluster.node_classes()]
+    return any(
+        analysis.survives(crashed) and not analysis.survives(crashed, device_fails=True)
+        for crashed in crashes
+    )
 
 
 def _survives_without_vote(cluster: HealthyCluster) -> bool:

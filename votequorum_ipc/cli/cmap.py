@@ -26,6 +26,7 @@ from .common import (
     CommandGroup,
     exit_with_error,
     options,
+    print_error,
     print_json_result,
     print_result,
     printable,
@@ -272,6 +273,11 @@ def track_keys(
         kinds &= ~TrackType.PREFIX
     elif map_name == "stats":
         kinds &= ~TrackType.MODIFY
+    elif any("quorum.".startswith(key) for key in keys):
+        print_error(
+            "warning: while this command tracks all 'quorum.' keys, setting quorum.cancel_wait_for_all (as "
+            "'pcs quorum unblock' does) can crash corosync; track single keys or a longer prefix instead"
+        )
 
     async def track() -> None:
         async with Cmap.initialize(map=map_name, address=sibling(address, "cmap")) as cmap:

@@ -23,6 +23,11 @@ CLEAR_DEVICE_NAME: Final = (
 PCS_HINT: Final = (
     "pcs starts corosync-qdevice for any device, so with pcs, first read docs/operations/cluster-stacks.md"
 )
+LEASE_CONFLICT: Final = (
+    "if the quorum device uses a lease, wait_for_all prevents a failover: losing the holder ends quorum "
+    "until all nodes are back. In that case, while all nodes are up, delete wait_for_all from corosync.conf, "
+    "reload, and restart corosync on one node at a time (see docs/operations/lease.md)"
+)
 
 
 def why_not_quorate(status: ClusterStatus) -> str:
@@ -62,12 +67,16 @@ def _reasons(status: ClusterStatus, info: NodeInfo) -> Iterator[str]:
         yield _node_id_changed(status)
     if waits_for_all and present >= needed:
         # This comes last, so that the command is easy to copy.
-        yield f"if the missing nodes are down and will stay down, {_how_to_stop_waiting(info)}"
+        yield f"if the missing nodes are down and will stay down, {_how_to_stop_waiting(status, info)}"
 
 
-def _how_to_stop_waiting(info: NodeInfo) -> str:
-    if info.qdevice_votes:
-        # With a quorum device, cancelling the wait can crash corosync 3.1.7.
+def _how_to_stop_waiting(status: ClusterStatus, info: NodeInfo) -> str:
+    is_registered = any(
+        member.info is not None and InfoFlags.QDEVICE_REGISTERED in member.info.flags
+        for member in status.members
+    )
+    if info.qdevice_votes or is_registered:
+        # Up to version 0.3.8, our devices track `quorum.`, so cancelling the wait can crash corosync.
         return "follow docs/operations/restoring-quorum.md"
     return "cancel the wait: votequorum-ipc cmap set quorum.cancel_wait_for_all u8 1 --yes"
 

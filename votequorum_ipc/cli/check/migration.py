@@ -8,10 +8,12 @@ from pathlib import Path
 import click
 
 from ...check import Report
+from ...check.caveats import conflicts_with_lease
 from ...check.descriptions import name_nodes
 from ...check.migration import Plan, Step, plan_migration, restart_warnings
 from ...check.qnetd_timeouts import timeout_warning
 from ...check.report import BUILT_IN_NAMES, EXIT_INCONCLUSIVE, EXIT_OK, EXIT_PROBLEM
+from ...node.explain import LEASE_CONFLICT
 from ..common import print_json, printable
 from .inputs import load_property, read_file
 from .options import Options
@@ -32,6 +34,8 @@ def report_migration(old_file: Path, options: Options) -> int:
     warnings = [*plan.warnings, *restart_warnings(old.conf, new.conf)]
     if warning := timeout_warning(new_report.config, new_report.device):
         warnings.append(f"with the new file, {warning}")
+    if conflicts_with_lease(new_report.config, new_report.device):
+        warnings.append(f"with the new file, {LEASE_CONFLICT}")
     status, reason = _exit_status(plan, old_report, new_report, options.accepted)
     locked_out = sorted(set(new.conf.absent).difference(old.conf.absent))
     if locked_out and status != EXIT_PROBLEM:

@@ -11,6 +11,7 @@ import click
 
 from ...check import Bounds, DeviceKind, Property, Report, Stopped, check
 from ...check.availability import Estimate
+from ...check.caveats import conflicts_with_lease
 from ...check.qdevice_keys import device_kind, startup_error, unchecked_device_settings
 from ...check.qnetd_timeouts import timeout_warning
 from ...check.remedies import with_remedies
@@ -23,6 +24,7 @@ from ...check.report import (
 )
 from ...check.report_json import availability_json, report_json
 from ...check.search import MIN_SECONDS
+from ...node.explain import LEASE_CONFLICT
 from ...node.json_values import status_json
 from .inputs import Source
 from .options import Options, combine_probabilities, validate_components
@@ -54,6 +56,8 @@ class Result:
             warnings.append(
                 f"{warning}. While all nodes are up, reload, and then restart corosync-qdevice on each node"
             )
+        if conflicts_with_lease(conf.cluster, self.report.device):
+            warnings.append(LEASE_CONFLICT)
         if self.source.status is not None:
             warnings.extend(runtime_changes(conf.cluster, self.source.status))
         return warnings

@@ -3,16 +3,24 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
 from ...errors import Access, CsError, InvalidParam, Security, TryAgain
-from ...node.explain import connectivity_remarks, corosync_qdevice_remark, is_failure, unread, why_not_quorate
+from ...node.explain import (
+    LEASE_CONFLICT,
+    connectivity_remarks,
+    corosync_qdevice_remark,
+    is_failure,
+    unread,
+    why_not_quorate,
+)
 from ...node.json_values import error_json
 from ...node.margin import is_corosync_qdevice
 from ...node.overview import Overview
-from ...types import ClusterStatus
+from ...node.votes import member_votes
+from ...types import ClusterStatus, InfoFlags
 from .figures import UNITS, Figure, figures_of
 from .ranges import allows
 
@@ -124,8 +132,7 @@ def judged(
             sentences.append(f"{figure.name} is unknown")
         elif state is not HealthState.OK and (status.quorate or not _is_covered(figure, status)):
             sentences.append(figure.problem or f"{figure.name} is {figure.value}")
-    if worst is not HealthState.OK and (remark := corosync_qdevice_remark(status)):
-        sentences.append(remark)
+    sentences += _device_remarks(status, worst)
 
     # Without the statistics, a lost token would go unnoticed.
     if worst is HealthState.OK and is_failure(overview.errors.get("stats")):
@@ -176,10 +183,37 @@ def _summary(status: ClusterStatus) -> str:
     if is_zero and not margin.standby:
         return summary
     summary += f", {margin.text(status.names)}"
-    may_be_lease = status.info is not None and not is_corosync_qdevice(status.info)
-    if may_be_lease and margin.unconditional == 0 and not margin.standby:
+    if _may_depend_on_lease(status) and not margin.standby and not _conflicts_with_lease(status):
         summary += f"; {_LEASE_HINT}"
     return summary
+
+
+def _device_remarks(status: ClusterStatus, state: HealthState) -> Iterator[str]:
+    if state is not HealthState.OK and (remark := corosync_qdevice_remark(status)):
+        yield remark
+    # This doesn't change the state, because a device that keeps voting does survive the failure.
+    if _conflicts_with_lease(status):
+        yield LEASE_CONFLICT
+
+
+def _may_depend_on_lease(status: ClusterStatus) -> bool:
+    """Return whether an unknown device votes, and one node's failure can end quorum if that vote pauses."""
+    if status.info is None or status.margin is None:
+        return False
+    return status.margin.unconditional == 0 and not is_corosync_qdevice(status.info)
+
+
+def _conflicts_with_lease(status: ClusterStatus) -> bool:
+    """Return whether wait_for_all is on, and the survivors of some failure need an unknown device's vote."""
+    info = status.info
+    if info is None or InfoFlags.WAIT_FOR_ALL not in info.flags:
+        return False
+    if len(status.members) == 1 or not _may_depend_on_lease(status):
+        return False
+    if InfoFlags.QDEVICE_MASTER_WINS in info.flags:
+        return True
+    remaining = [member_votes(info) - member.info.node_votes for member in status.members if member.info]
+    return any(votes < info.quorum <= votes + info.qdevice_votes for votes in remaining)
 
 
 def _figure_state(value: float | None, warning: str, critical: str) -> HealthState:
