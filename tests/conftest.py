@@ -35,6 +35,7 @@ import contextlib
 import gc
 import math
 import os
+import shutil
 import signal
 import tempfile
 from collections.abc import Callable, Generator, Iterator, Sequence
@@ -44,7 +45,7 @@ from typing import Literal
 import pytest
 from hypothesis import settings
 
-from harness import installation, requirements
+from harness import installation, requirements, valgrind
 from harness.backends import BlockingClock
 from harness.cluster import Cluster, cluster
 from harness.config import MANY_VOTES, Config
@@ -353,3 +354,11 @@ def no_withdrawal_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
 def no_supervisor_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     """Wait until the supervisor has stopped its command. By default, a late supervisor counts as hung."""
     monkeypatch.setattr("votequorum_ipc._process.supervised._STOP_MARGIN", math.inf)
+
+
+@pytest.fixture
+def under_valgrind(real_corosync: None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make `start_daemon` run corosync under valgrind."""
+    if not shutil.which("valgrind"):
+        pytest.skip("valgrind is not installed")
+    monkeypatch.setenv("COROSYNC", valgrind.write_wrapper(tmp_path))

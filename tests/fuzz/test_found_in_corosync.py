@@ -24,14 +24,17 @@ from harness import installation
 from harness.config import Config
 from harness.daemon import Daemon
 from harness.host import ROOT
+from harness.valgrind import memory_faults
 from harness.waiting import eventually, eventually_async
 from tests.conftest import StartDaemon
 from tests.daemon.hostile import HostileClient, words
+from votequorum_ipc import Cmap, Library, TrackType
 from votequorum_ipc._runtime.blocking_backend import run_blocking
 from votequorum_ipc.ipc import connect
 from votequorum_ipc.ipc.handshake import set_up
 from votequorum_ipc.strategies.mutations import mutation_sites
 from votequorum_ipc.strategies.steps import Close, Connect
+from votequorum_ipc.types import ALL_TRACK_TYPES
 from votequorum_ipc.wire import cmap
 
 pytestmark = pytest.mark.extended
@@ -198,3 +201,40 @@ async def test_corrupt_ring_buffer_crashes_corosync(start_daemon: StartDaemon, l
         hostile.send_request()
     await eventually_async(lambda: not daemon.alive)
     hostile.close()
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("key", "changes", "is_harmful"),
+    [
+        ("quorum.", ALL_TRACK_TYPES, True),
+        ("q", ALL_TRACK_TYPES, True),
+        ("", ALL_TRACK_TYPES, True),
+        ("quorum.c", ALL_TRACK_TYPES, False),
+        ("quorum.cancel_wait_for_all", TrackType.ADD | TrackType.MODIFY, False),
+    ],
+)
+async def test_tracker_during_cancelled_wait(under_valgrind, start_daemon, key, changes, is_harmful):
+    daemon = start_daemon(Config())
+    with daemon.namespace():
+        async with Cmap.initialize() as handle:
+            await handle.track_add(key, changes)
+            for _ in range(2):  # The first command creates the key, and the second modifies it.
+                daemon.run(["corosync-cmapctl", "-s", "quorum.cancel_wait_for_all", "u8", "1"])
+    assert bool(memory_faults(daemon)) == is_harmful
+
+
+@pytest.mark.thorough
+async def test_iterator_during_reloads(under_valgrind, start_daemon):
+    daemon = start_daemon(Config())
+    with daemon.namespace():
+        async with connect("cmap") as connection:
+            response = await connection.request(cmap.ITER_INIT.encode(prefix="nodelist.local"))
+            advance = cmap.ITER_NEXT.encode(iter_handle=cmap.ITER_INIT_RESPONSE.decode(response).iter_handle)
+            await connection.request(advance)
+            for _ in range(2):
+                daemon.run(["corosync-cfgtool", "-R"], check=True)
+            assert not memory_faults(daemon)
+            with contextlib.suppress(Library):
+                await connection.request(advance)
+    assert memory_faults(daemon)
