@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import array
 import secrets
 import struct
 from collections.abc import AsyncIterator
@@ -85,6 +86,29 @@ async def test_batch_is_refused_during_flow_control(daemon: Daemon) -> None:
         with pytest.raises(TooBig):
             await connection.request_all([GETINFO, bytes(8193)])
         assert len(await connection.request(GETINFO)) == GETINFO_SIZE
+
+
+@pytest.mark.parametrize("method", ["request", "request_all", "send", "post"])
+async def test_wrong_type_keeps_connection(served: tuple[RecordingService, Connection], method: str) -> None:
+    service, connection = served
+    argument = [numbered(ECHO, 1), "text"] if method == "request_all" else "text"
+    with pytest.raises(TypeError, match="bytes-like"):
+        await getattr(connection, method)(argument)
+    assert await connection.request(numbered(ECHO, 2)) == numbered(ECHO, 2)
+    assert service.came == [(ECHO, 2)]
+
+
+@pytest.mark.parametrize(
+    "buffer",
+    [
+        pytest.param(bytearray(numbered(ECHO, 7)), id="bytearray"),
+        pytest.param(array.array("I", numbered(ECHO, 7)), id="wide items"),
+        pytest.param(memoryview(numbered(ECHO, 7)[::-1])[::-1], id="not contiguous"),
+    ],
+)
+async def test_request_accepts_any_buffer(served: tuple[RecordingService, Connection], buffer) -> None:
+    _, connection = served
+    assert await connection.request(buffer) == numbered(ECHO, 7)
 
 
 async def test_batch_returns_partial_results_after_disconnect(

@@ -109,6 +109,7 @@ class Connection:
                 `rollback` with it.
 
         Raises:
+            TypeError: The message is not a bytes-like object.
             TooBig: The message is larger than `max_msg_size`.
             TryAgain: The daemon has enabled flow control.
             Library: The connection to the daemon was lost.
@@ -146,6 +147,7 @@ class Connection:
             before responding.
 
         Raises:
+            TypeError: A message is not a bytes-like object.
             TooBig: A message is larger than `max_msg_size`.
             BadHandle: Same as for `request`.
             Library: The connection had already been lost.
@@ -276,6 +278,7 @@ class Connection:
         is already lost or closed, this method does nothing; the daemon cleans up after a disconnect anyway.
 
         Raises:
+            TypeError: The message is not a bytes-like object.
             TooBig: The message is larger than `max_msg_size`.
         """
         call = self._new_call(message, response_size)
@@ -286,6 +289,9 @@ class Connection:
     def _new_call(
         self, message: bytes, response_size: int | None, deferred: bool = False, undo: Undo | None = None
     ) -> PendingCall:
+        if not isinstance(message, bytes):
+            # Raise any TypeError here. An error in the transport would close the connection for all tasks.
+            message = memoryview(message).tobytes()
         limit = self._transport.max_request_size
         if len(message) > limit:
             raise TooBig(f"the message is {len(message)} bytes long, but the limit is {limit}")
