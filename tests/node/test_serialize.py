@@ -111,6 +111,11 @@ def test_json_keys_are_the_same_in_every_state():
     assert unknown["error"]["code"] == "LIBRARY"
 
 
+@pytest.mark.parametrize(("key", "text"), [(PROCESS, "2:77"), (RING, "1.a4")])
+def test_compound_key_becomes_string(key, text):
+    assert through_json({key: vq.CpgReason.JOIN}) == {text: "JOIN"}
+
+
 def test_private_fields_are_omitted():
     view = View(vq.RingId(1, 4), (1,), 1, True, 3, 2, 0.0)
     assert [key for key in as_dict(view) if key.startswith("_")] == []

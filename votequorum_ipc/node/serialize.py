@@ -70,7 +70,8 @@ def as_dict(value: object) -> Any:
     converted recursively.
 
     Enumerations become names, flags become lists of names, and `bytes` become hexadecimal strings. IP
-    addresses, infinity and NaN become strings.
+    addresses, infinity and NaN become strings. As a mapping's key, a `CpgAddress` becomes "NODEID:PID", and a
+    `RingId` becomes a string such as "1.a4".
 
     Args:
         value: Any value that a client or a watcher returned.
@@ -84,10 +85,18 @@ def as_dict(value: object) -> Any:
     """
     fields = _fields_of(value)
     if fields is not None:
-        return {as_dict(key): as_dict(item) for key, item in fields.items()}
+        return {_convert_key(key): as_dict(item) for key, item in fields.items()}
     if isinstance(value, list | tuple):
         return [as_dict(item) for item in value]
     return _convert_scalar(value)
+
+
+def _convert_key(key: object) -> Any:
+    if isinstance(key, CpgAddress):
+        return f"{key.nodeid}:{key.pid}"
+    if isinstance(key, RingId):
+        return str(key)
+    return as_dict(key)
 
 
 def _convert_scalar(value: object) -> Any:
@@ -180,7 +189,7 @@ def _confchg_fields(event: CpgConfchg) -> dict[str, Any]:
 
 
 def _with_reasons(processes: Mapping[CpgAddress, CpgReason]) -> list[dict[str, Any]]:
-    """Return a list with one dict per process. We can't keep the mapping, because its keys aren't strings."""
+    """Return a list with one dict per process."""
     return [{**_process_fields(address), "reason": reason} for address, reason in processes.items()]
 
 
