@@ -118,7 +118,7 @@ def server_scripts(
             replace `services`, and concentrate the faults on the calls that the client really makes. They
             also enable errors that persist, so the client must eventually give up retrying. You can instead
             list names, such as "getinfo response". If there are no responses among the names, all responses
-            are used, and likewise for events.
+            are used, and likewise for events. Layouts are ignored.
         damage: Whether to attack the transport too. If False, messages can still be invalid, but shared
             memory stays intact and each response has the expected type and length. Use False for a client
             that is built on libqb or on corosync's C libraries, because it would otherwise crash inside them.

@@ -153,7 +153,7 @@ def layouts(
     *,
     services: Services | None = None,
     kinds: Collection[Kind] | None = None,
-    messages: Collection[str] | None = None,
+    messages: Collection[str | Layout] | Layout | None = None,
 ) -> list[tuple[ServiceMessages, Layout]]:
     """Return a `(service, layout)` pair for each matching message.
 
@@ -165,21 +165,39 @@ def layouts(
     for service in selected:
         for layout in service.layouts:
             candidates.append((service, layout))
-    known_names = [message for _, message in MESSAGES] + [str(layout) for _, layout in candidates]
     kinds = select_names("kind", kinds, tuple(Kind))
-    messages = select_names("message", messages, list(dict.fromkeys(known_names)))
+    wanted = _select_layouts(messages, [layout for _, layout in candidates])
     matching = []
     for service, layout in candidates:
-        if layout.kind in kinds and str(layout) in messages:
+        if layout.kind in kinds and layout in wanted:
             matching.append((service, layout))
     return sorted(matching, key=lambda pair: len(named_fields(pair[1])))
+
+
+def _select_layouts(
+    messages: Collection[str | Layout] | Layout | None, candidates: list[Layout]
+) -> list[Layout]:
+    """Return the candidates that are in `messages`. A name can match a layout in each service."""
+    if messages is None:
+        return candidates
+    if isinstance(messages, str | Layout):
+        messages = [messages]
+    names = []
+    for message in messages:
+        if not isinstance(message, Layout):
+            names.append(message)
+        elif message not in candidates:
+            raise ValueError(f"{message!r} belongs to none of the services; add its service to services=")
+    known_names = [name for _, name in MESSAGES] + [str(layout) for layout in candidates]
+    select_names("message", names, list(dict.fromkeys(known_names)))
+    return [layout for layout in candidates if layout in messages or str(layout) in names]
 
 
 def valid(
     *,
     services: Services | None = None,
     kinds: Collection[Kind] | None = None,
-    messages: Collection[str] | None = None,
+    messages: Collection[str | Layout] | Layout | None = None,
     conforming: bool = False,
 ) -> st.SearchStrategy[Frame]:
     """Generate valid messages. By default, a field can have any value that its type can hold.
@@ -188,13 +206,14 @@ def valid(
         services: Names of corosync's services, or `wire.ServiceMessages` objects. By default, all of
             corosync's services and the connection handshake.
         kinds: Which kinds of message to generate, such as `[Kind.REQUEST]`. By default, all kinds.
-        messages: Only generate messages with these names, such as "getinfo response".
+        messages: Only generate these messages. Each is a name, such as "getinfo response", or a layout, such
+            as `wire.votequorum.GETINFO`. A name applies to every service that has such a message.
         conforming: Only generate messages that the specification allows, for a parser that interprets the
             values. Its rules override a strategy that is registered for a field type, but not for a layout.
             Declared services are generated as usual.
 
     Raises:
-        ValueError: If a name is unknown, or no message matches.
+        ValueError: If a name is unknown, a layout's service is not in `services`, or no message matches.
         TypeError: If no strategy can be derived for a field; see `register_strategy`.
     """
     return frames_among(layouts(services=services, kinds=kinds, messages=messages), conforming=conforming)
@@ -306,7 +325,7 @@ def frames(
     *,
     services: Services | None = None,
     kinds: Collection[Kind] | None = None,
-    messages: Collection[str] | None = None,
+    messages: Collection[str | Layout] | Layout | None = None,
 ) -> st.SearchStrategy[Frame | AlmostValid | bytes]:
     """Generate a mix of valid messages, almost valid messages and arbitrary bytes.
 

@@ -1,0 +1,36 @@
+"""`valid` and `frames` select messages by name or by layout."""
+
+import pytest
+
+from tests.strategies.sampling import sample
+from votequorum_ipc.strategies import Frame, frames, valid
+from votequorum_ipc.wire import ServiceMessages, quorum, votequorum
+
+KIOSK = ServiceMessages("kiosk")
+ORDER = KIOSK.request("order", 1)
+
+
+@pytest.mark.parametrize("strategy", [valid, frames])
+@pytest.mark.parametrize(
+    ("services", "messages", "expected"),
+    [
+        pytest.param(None, votequorum.GETINFO, {votequorum.GETINFO}, id="alone"),
+        pytest.param(None, [quorum.TRACKSTART], {quorum.TRACKSTART}, id="shared title"),
+        pytest.param(KIOSK, [ORDER], {ORDER}, id="own service"),
+    ],
+)
+def test_layout_selects_message(strategy, services, messages, expected):
+    drawn = sample(strategy(services=services, messages=messages), 100)
+    assert {value.layout for value in drawn if isinstance(value, Frame)} == expected
+
+
+def test_layout_among_names():
+    by_name = valid(messages=["getinfo request", "setvotes request"])
+    mixed = valid(messages=[votequorum.SETVOTES, "getinfo request"])
+    assert sample(mixed, 25) == sample(by_name, 25)
+
+
+@pytest.mark.parametrize(("services", "layout"), [(None, ORDER), ("votequorum", quorum.TRACKSTART)])
+def test_layout_needs_its_service(services, layout):
+    with pytest.raises(ValueError, match="add its service"):
+        valid(services=services, messages=[layout, "getinfo request"])
