@@ -462,6 +462,54 @@ def test_plan_warns_about_deleted_two_node(before, new, warns):
     assert any("set two_node: 0" in warning for warning in warnings) == warns
 
 
+def with_qnetd(nodes=2, *, host="q", tls=None):
+    lines = f"host: {host}"
+    if tls is not None:
+        lines += f"\ntls: {tls}"
+    return conf(nodes, *DEVICE).replace("host: q", lines)
+
+
+def renamed(text):
+    return text.replace("cluster_name: test", "cluster_name: other")
+
+
+def certificate_warnings(old, new):
+    return [warning for warning in plan(old, new).warnings if "corosync-qdevice-net-certutil(8)" in warning]
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "nodes"),
+    [
+        pytest.param(with_qnetd(), renamed(with_qnetd()), "nodes 1 and 2", id="rename"),
+        pytest.param(with_qnetd(), with_qnetd(host="r"), "nodes 1 and 2", id="move qnetd"),
+        pytest.param(with_qnetd(3), with_qnetd(4), "node 4", id="add node"),
+        pytest.param(with_qnetd(), udpu(with_qnetd(4)), "nodes 3 and 4", id="add nodes in full stop"),
+        pytest.param(conf(2), with_qnetd(), "nodes 1 and 2", id="add device"),
+        pytest.param(conf(2, *CUSTOM), with_qnetd(), "nodes 1 and 2", id="replace device"),
+        pytest.param(with_qnetd(tls="off"), with_qnetd(tls="required"), "nodes 1 and 2", id="enable tls"),
+    ],
+)
+def test_plan_warns_about_certificates(old, new, nodes):
+    [warning] = certificate_warnings(old, new)
+    assert f" on {nodes}, " in warning
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        pytest.param(with_qnetd(), renamed(with_qnetd(tls="off")), id="tls off"),
+        pytest.param(conf(2), with_qnetd(tls="No"), id="tls no"),
+        pytest.param(with_qnetd(), with_qnetd(tls="required"), id="tls stays on"),
+        pytest.param(with_qnetd(host="fd00::1"), with_qnetd(host="fd00:0::1"), id="same host"),
+        pytest.param(with_qnetd(), with_qnetd().replace("nodeid: 2", "nodeid: 5"), id="same machine"),
+        pytest.param(with_qnetd(4), with_qnetd(), id="remove nodes"),
+        pytest.param(with_qnetd(), conf(2, *CUSTOM), id="custom device"),
+    ],
+)
+def test_plan_needs_no_certificate(old, new):
+    assert certificate_warnings(old, new) == []
+
+
 def test_device_remedy_sets_two_node_to_0(tmp_path):
     rejected = run(write(tmp_path, conf(2, "two_node: 1", *CUSTOM), "rejected"))
     assert "set two_node: 0" in rejected.output

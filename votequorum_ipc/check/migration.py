@@ -27,6 +27,7 @@ from ..cluster.config import QUORUM_OPTIONS
 from ..cluster.corosync_conf import CorosyncConf
 from ..cluster.corosync_conf.reading import mistakes_of, requirements_of
 from ..cluster.corosync_conf.remarks import Requirement
+from .certificates import certificate_warnings
 from .descriptions import format_nodeids
 from .devices import DeviceKind
 from .failures import FailureAnalysis
@@ -186,7 +187,7 @@ class _Planner:
         risks_quorum = self._votes_can_dip or self._heartbeat_expires
         # One of the other warnings tells the operator to stop corosync if it expects too many votes.
         stops_corosync = self._stops_corosync or self._expects_too_many_votes()
-        warnings = (*self._warnings(), *self._stack_warnings(stops_corosync=stops_corosync))
+        warnings = (*self._warnings(), *self._common_warnings(stops_corosync=stops_corosync))
         return Plan(tuple(self._steps), tuple(self._keys(None)), warnings, risks_quorum)
 
     def _keys(self, method: Method | None) -> list[str]:
@@ -221,7 +222,12 @@ class _Planner:
             steps.append(Step(text, NO_QUORUM))
         start = f"install the new file and start corosync on all nodes{_followed_by_device(self._new)}"
         steps.append(Step(start, _tolerated(self._new, wait_for_all=True)))
-        return Plan(tuple(steps), warnings=tuple(self._stack_warnings(stops_corosync=True)))
+        return Plan(tuple(steps), warnings=tuple(self._common_warnings(stops_corosync=True)))
+
+    def _common_warnings(self, *, stops_corosync: bool) -> Iterator[str]:
+        """Yield the warnings that apply to both a live plan and a full stop."""
+        yield from self._stack_warnings(stops_corosync=stops_corosync)
+        yield from certificate_warnings(self._old, self._new, self._successors.values())
 
     def _stack_warnings(self, *, stops_corosync: bool) -> Iterator[str]:
         """Warn about the steps that need more care if other cluster software runs on top of corosync."""

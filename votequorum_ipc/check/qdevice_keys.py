@@ -15,7 +15,8 @@ from ..cluster import ClusterConfig
 from .devices import DeviceKind
 
 _NET_PREFIX: Final = "quorum.device.net."
-_BOOLEANS: Final = ("yes", "on", "1", "no", "off", "0")
+_FALSE: Final = ("no", "off", "0")
+_BOOLEANS: Final = ("yes", "on", "1", *_FALSE)
 
 
 def device_kind(config: ClusterConfig) -> DeviceKind | None:
@@ -37,6 +38,14 @@ def startup_error(config: ClusterConfig) -> str | None:
     if not net:
         return None
     return _connection_error(net, config) or _option_error(net) or _algorithm_error(net, config)
+
+
+def tls_host(config: ClusterConfig) -> str | None:
+    """Return the host of corosync-qnetd, or None unless the configuration uses corosync-qdevice with TLS."""
+    net = _net_settings(config)
+    if net.get("tls", "on").lower() in _FALSE:
+        return None
+    return net.get("host")
 
 
 def unchecked_device_settings(config: ClusterConfig) -> list[str]:
