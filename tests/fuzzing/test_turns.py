@@ -14,16 +14,19 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from harness.waiting import DEADLINE
-from votequorum_ipc.fuzzing import check_client, check_server, hostile_server, serving, turns
+from votequorum_ipc.addresses import locate
+from votequorum_ipc.fuzzing import check_client, check_server, checks, hostile_server, serving, turns
 from votequorum_ipc.fuzzing.turns import turn_at
 from votequorum_ipc.strategies import ServerScript
 from votequorum_ipc.strategies.cases import Connect
+from votequorum_ipc.wire import votequorum
 
 pytestmark = pytest.mark.slow
 
 NAME = f"turns-{os.getpid()}"
 ADDRESS = f"@{NAME}-{{service}}"
 SCRIPT = ServerScript()
+PROBE = votequorum.GETINFO.encode(nodeid=0)
 
 OTHER_TEST = f"""
 import contextlib, os, socket, sys, time, types
@@ -43,6 +46,9 @@ def reserve(*args, **kwargs):
 
 def serve(command, services=None):
     stack.enter_context(serving(command, {ADDRESS!r}, services=services))
+
+def check_shop(command, address={ADDRESS!r}):
+    check_server(command, address, [Connect(0, "shop")], probe={PROBE!r}, timeout={DEADLINE})
 
 def listen(service):
     reserve(service)
@@ -160,6 +166,55 @@ def test_same_command_waits(start_other):
 def test_check_waits_for_unused_service(start_other):
     start_other().run("reserve('cpg')")
     assert start_other().run(f"check_server(['true'], {ADDRESS!r}, [Connect(0, 'cfg')])") == "waiting"
+
+
+@pytest.fixture
+def shop(c_server):
+    """The command of a server that has none of corosync's services."""
+    return [str(c_server), f"{NAME}-shop", "shm", "none"]
+
+
+def after(statement, command):
+    """Return a command that first executes a Python statement."""
+    return [
+        sys.executable,
+        "-c",
+        f"import os, sys; {statement}; os.execv(sys.argv[1], sys.argv[1:])",
+        *command,
+    ]
+
+
+def test_own_service_does_not_wait(other, start_other, shop):
+    other.run("listen('cpg')")
+    assert start_other().run(f"check_shop({shop!r})") == "done"
+
+
+def test_mixed_server_waits(other, start_other, shop):
+    """The server needs cpg's socket too, although the case doesn't use it."""
+    command = after(f"import socket; socket.socket(socket.AF_UNIX).bind({locate('cpg', ADDRESS)[0]!r})", shop)
+    other.run("listen('cpg')")
+    checker = start_other()
+    assert checker.run(f"check_shop({command!r})") == "waiting"
+    other.kill()
+    assert checker.process.stdout.readline() == "done\n"
+
+
+def test_own_service_waits_for_check(other, start_other, shop):
+    """That check's socket comes and goes, so a trial run would prove nothing."""
+    other.run(f"begin('cpg', '@{NAME}-cpg')")
+    assert start_other().run(f"check_shop({shop!r})") == "waiting"
+
+
+def test_no_trial_at_file_address(other, start_other, tmp_path):
+    address = f"{tmp_path}/{{service}}"
+    other.run(f"reserve('cpg', {address!r})")
+    assert start_other().run(f"check_shop(['touch', '{tmp_path}/started'], {address!r})") == "waiting"
+    assert not (tmp_path / "started").exists()
+
+
+def test_no_trial_without_conflict(other, shop, tmp_path):
+    command = after(f"os.mkdir('{tmp_path}/only-once')", shop)
+    assert other.run(f"check_shop({command!r})") == "done"
 
 
 def test_check_ignores_helpers_service(other, c_server):
@@ -296,3 +351,27 @@ def test_waiting_exceeds_no_deadline(other, clock, monkeypatch):
 
     check()
     assert waited
+
+
+def test_trial_exceeds_no_deadline(shop, monkeypatch):
+    """The trial run takes a simulated hour."""
+    elapsed = 0
+    perf_counter = time.perf_counter
+
+    def can_serve(*_):
+        nonlocal elapsed
+        elapsed += 3600
+        return True
+
+    monkeypatch.setattr(checks, "is_reserved", lambda _: True)
+    monkeypatch.setattr(checks.ServerCheck, "can_serve", can_serve)
+    monkeypatch.setattr(checks, "time", types.SimpleNamespace(monotonic=lambda: elapsed))
+    monkeypatch.setattr(time, "perf_counter", lambda: perf_counter() + elapsed)
+
+    @settings(deadline=1800 * 1000, database=None)
+    @given(st.just((Connect(0, "shop"),)))
+    def check(steps):
+        check_server(shop, ADDRESS, steps, probe=PROBE, timeout=DEADLINE)
+
+    check()
+    assert elapsed

@@ -7,11 +7,13 @@ import math
 import os
 import subprocess
 import tempfile
+import time
 import warnings
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import IO, Final
 
+from ..addresses import KNOWN_SERVICES
 from ..strategies import Frame, ServerScript
 from ..strategies.steps import Connect, Step
 from .command import Command
@@ -29,7 +31,7 @@ from .sanitizers import (
     valgrind_report,
 )
 from .server import IDLE_TIMEOUT, running_server, served_by
-from .turns import possible_services, turn_at
+from .turns import is_reserved, possible_services, turn_at
 
 # isort: split
 # Keep these imports last. If hypothesis isn't installed, we want the import from `strategies` to fail first,
@@ -38,7 +40,7 @@ from hypothesis import currently_in_test_context
 
 from .engine import format_case
 from .reduction import reduce_attack
-from .runs import Run, run_case
+from .runs import Run, extend_deadlines, run_case
 from .server_runs import ServerCheck
 
 _CLIENT_TIMEOUT: Final = 15.0
@@ -92,7 +94,9 @@ def check_server(
     the report says that the failure needs the repeat. Such a failure is only ignored while hypothesis shrinks
     one that didn't need it. If no new server starts, the report says how often the steps were sent.
 
-    Checks in different processes take turns at an address. Waiting doesn't count toward `timeout`.
+    Checks in different processes take turns at an address. Waiting doesn't count toward `timeout`. If the
+    steps only use your own services, and another process serves one of corosync's at the same abstract
+    address, we first run the server with only a well-behaved client. We only wait if that run fails.
 
     The check also fails if the server's output contains a sanitizer's report, from any thread or child
     process. To accept a sanitizer's reports, set `halt_on_error=0` in its variable, such as `UBSAN_OPTIONS`.
@@ -141,12 +145,34 @@ def check_server(
         # and as a report in the next, so all failures must come from this line.
         raise error
 
-    services = {step.service for step in steps if isinstance(step, Connect)}
-    if services:
-        services |= possible_services(address)
-    with turn_at(address, services, command):
+    with _turn_for(server, steps):
         run_case(command, steps, timeout, check)
     _warn_if_shutdown_is_unchecked(server)
+
+
+@contextlib.contextmanager
+def _turn_for(server: ServerCheck, steps: Sequence[Step]) -> Iterator[None]:
+    """Reserve the services of the steps, and corosync's too, unless the server works without them."""
+    address = os.fspath(server.address)
+    used = {step.service for step in steps if isinstance(step, Connect)}
+    possible = possible_services(address) if used else set()
+    # In the file system, a trial run could replace the other test's socket.
+    if possible and used.isdisjoint(KNOWN_SERVICES) and address.startswith("@"):
+        sockets = [address.replace("{service}", service) for service in possible]
+        with turn_at(address, used, server.command, steady=sockets):
+            if not any(map(is_reserved, sockets)) or _passes_trial(server, used, steps):
+                yield
+                return
+    with turn_at(address, used | possible, server.command):
+        yield
+
+
+def _passes_trial(server: ServerCheck, services: set[str], steps: Sequence[Step]) -> bool:
+    """Try the server beside another test. Like the wait that it replaces, this counts toward no deadline."""
+    start = time.monotonic()
+    can_serve = server.can_serve(services, steps)
+    extend_deadlines(time.monotonic() - start)
+    return can_serve
 
 
 def _warn_if_shutdown_is_unchecked(server: ServerCheck) -> None:

@@ -18,7 +18,7 @@ import enum
 import os
 import signal
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from typing import IO, Final
 
@@ -29,7 +29,7 @@ from .command import STOP_TIMEOUT, Command, started_server
 from .descendants import find_workers, wait_for_workers, wait_until_idle
 from .leaks import find_leak, held_resources
 from .processes import describe_exit, died_of_exception, environment_of, output_text, wait_for_exit
-from .runs import Run
+from .runs import SHORT_GRACE, Run
 from .sanitizers import (
     LEAK_SANITIZER,
     REPORT_TIMEOUT,
@@ -117,6 +117,13 @@ class ServerCheck:
         elif failure.needs_repeat and run.memory.get(key):
             return None
         return failure
+
+    def can_serve(self, services: Collection[str], steps: Sequence[Step]) -> bool:
+        """Return whether a new server starts and serves a well-behaved client."""
+        # With a grace period, a server also fails if another of its threads gives up on a socket.
+        run = Run(self.timeout, is_reported=True, grace=SHORT_GRACE)
+        failure = self._run_baseline(sorted(services), steps, run)
+        return failure is None or failure.stage is Stage.SHUTDOWN
 
     def _confirm(self, failure: Failure, steps: Sequence[Step], run: Run) -> Failure:
         """Find out whether a failure needs the repeat of the steps, and return the failure to report."""

@@ -86,13 +86,20 @@ class Turn:
 
 
 @contextlib.contextmanager
-def turn_at(address: str | None, services: Collection[str] | None, command: object = None) -> Iterator[Turn]:
+def turn_at(
+    address: str | None,
+    services: Collection[str] | None,
+    command: object = None,
+    *,
+    steady: Iterable[str] = (),
+) -> Iterator[Turn]:
     """Wait until no test in another process uses these services, and reserve the address for a `with` block.
 
     Args:
         address: The server's address. None stands for a unique address, which needs no lock.
         services: The names of the services. If there are none, the server's services are unknown.
         command: A server that may listen for other services too, and so must not run twice at this address.
+        steady: Other addresses, at which blocks may stay open, but no test may start or check a server.
 
     Raises:
         RuntimeError: If waiting would deadlock.
@@ -103,6 +110,7 @@ def turn_at(address: str | None, services: Collection[str] | None, command: obje
     address = os.fspath(address)
     wanted = set(services or KNOWN_SERVICES)
     required = _socket_locks([address]) | _service_locks(address, wanted)
+    required |= {_lock_name(f"start at {name}") for name in [address, *steady]}
     lasting = _service_locks(address, services or [_UNKNOWN_SERVICE])
     if command:
         lasting.add(_lock_name(f"{address} {command!r}"))
