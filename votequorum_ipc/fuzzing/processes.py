@@ -79,6 +79,16 @@ def environment_of(pid: int) -> dict[str, str]:
     return dict(entry.split("=", 1) for entry in entries if "=" in entry)
 
 
+def describe_process(pid: int) -> str:
+    """Describe a process in one printable line, for example as "process 7 (python3 server.py)"."""
+    try:
+        command = os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes())
+    except OSError:
+        return f"process {pid}"
+    command = command.replace("\0", " ").strip()
+    return f"process {pid} ({_shorten(printable(command))})"
+
+
 def wait_for_exit(process: subprocess.Popen[bytes], timeout: float) -> int | None:
     """Return a process's exit status, or None if it is still running after `timeout` seconds."""
     stopwatch = Stopwatch()

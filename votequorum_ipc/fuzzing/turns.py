@@ -6,10 +6,11 @@ check holds it throughout. A block releases it once the server listens, because 
 another process that uses another service.
 
 A lock is a bound abstract socket, which belongs to the network namespace and vanishes with its process. The
-names of two more kinds of socket describe the locks:
+names of three more kinds of socket describe the locks:
 
 - `LOCK-held-by-PID` lets blocks nest. We skip a lock that this process or an ancestor holds.
 - `LOCK-waits-for-LOCK` reveals a deadlock between tests that nest their blocks in different orders.
+- `LOCK-owner-PID-RUN` identifies the holder and its run of pytest-xdist, for the notice about a long wait.
 
 These are datagram sockets. A listening socket could report its owner through SO_PEERCRED, but each query
 would stay in its backlog, and `serving` could mistake it for a server.
@@ -33,6 +34,7 @@ from typing import Final
 from .._process.procfs import descendants_of, own_lineage, own_proc_pid
 from .._runtime.forking import call_in_child, close_in_child, delays_fork
 from ..addresses import KNOWN_SERVICES
+from .wait_notice import NOTICE_DELAY, show_wait_notice
 
 _PREFIX: Final = "votequorum-ipc-turn-"
 _POLL_INTERVAL: Final = 0.01
@@ -63,6 +65,7 @@ class Turn:
             stack = self._held.setdefault(lock, contextlib.ExitStack())
             if _bind(lock, stack):
                 _bind(f"{lock}-held-by-{pid}", stack)
+                _bind(f"{lock}-owner-{pid}-{_xdist_run()}", stack)
                 stack.callback(_holders.pop, lock, None)
                 _holders[lock] = threading.get_ident()
             elif not _is_nested(lock):
@@ -195,7 +198,12 @@ def _wait_for(lock: str, address: str) -> None:
                 "start the servers in the same order in all tests, for example by making one fixture "
                 "depend on the other"
             )
+        next_notice = start + NOTICE_DELAY
         while _is_contended(lock):
+            if time.monotonic() >= next_notice:
+                # Look again later, because the holder can change, and a job can move to the foreground.
+                next_notice += NOTICE_DELAY
+                _report_holder(lock, address)
             time.sleep(_POLL_INTERVAL)
 
     # `serving` must work without hypothesis.
@@ -205,17 +213,36 @@ def _wait_for(lock: str, address: str) -> None:
         extend_deadlines(time.monotonic() - start)
 
 
+def _report_holder(lock: str, address: str) -> None:
+    """Show who holds a lock, unless it belongs to our run of pytest-xdist, where waiting is normal."""
+    for pid, run in _find_names(rf"{lock}-owner-(\d+)-(\w*)"):
+        if not run or run != _xdist_run():
+            show_wait_notice(int(pid), address)
+
+
+def _xdist_run() -> str:
+    """Return a name for the run of pytest-xdist that this process belongs to, or an empty string."""
+    if run_id := os.environ.get("PYTEST_XDIST_TESTRUNUID"):
+        return _lock_name(run_id)
+    return ""
+
+
 def _depends_on(lock: str, others: Collection[str]) -> bool:
     """Return whether the holder of `lock` is waiting for one of the other locks, directly or indirectly."""
-    try:
-        sockets = os.fsdecode(Path("/proc/thread-self/net/unix").read_bytes())
-    except OSError:
-        return False
-    waits = re.findall(rf"@{_PREFIX}(\w+)-waits-for-(\w+)", sockets)
+    waits = _find_names(r"(\w+)-waits-for-(\w+)")
     reached = {lock}
     while new := {wanted for held, wanted in waits if held in reached} - reached:
         reached |= new
     return not reached.isdisjoint(others)
+
+
+def _find_names(pattern: str) -> list[tuple[str, str]]:
+    """Return the pattern's two groups for each bound name that matches. Without /proc, there are none."""
+    try:
+        sockets = os.fsdecode(Path("/proc/thread-self/net/unix").read_bytes())
+    except OSError:
+        return []
+    return re.findall(f"@{_PREFIX}{pattern}", sockets)
 
 
 @delays_fork
