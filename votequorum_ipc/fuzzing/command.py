@@ -55,7 +55,8 @@ def serving(
     When the block exits, we send the server SIGTERM, followed by SIGKILL if it is still running one second
     later. We then remove any connection files that it left behind in /dev/shm.
 
-    If a test in another process is using these services at the address, we first wait for our turn.
+    If a test in another process is using these services at the address, we first wait for our turn. Blocks
+    without `services` take turns with each other, and reserve all of corosync's services if they have one.
 
     Args:
         command: The program and its arguments. A wrapper script must `exec` the server.
