@@ -1,24 +1,29 @@
-"""Check docs/library/use-the-client.md, and the version of its program in examples/."""
+"""Check docs/library/use-the-client.md, and the program in examples/ that it refers to."""
 
 import asyncio
 import inspect
 import re
+import signal
 import sys
+from pathlib import Path
 from typing import get_args, get_type_hints
 
 import pytest
 
 import votequorum_ipc
+from harness.cluster import three_nodes
 from harness.config import Config, Device, Node
 from harness.host import ROOT
-from harness.markdown import code_blocks
-from harness.waiting import DEADLINE
+from harness.markdown import programs_with_output
+from harness.waiting import DEADLINE, eventually
 from votequorum_ipc import DispatchFlags, NodeInfo, Quorum, QuorumNotification, TryAgain, Votequorum, blocking
 from votequorum_ipc.types import QuorumEvent, VotequorumEvent
 
 EXAMPLE = ROOT / "examples" / "votequorum_client.py"
 PAGE = (ROOT / "docs" / "library" / "use-the-client.md").read_text()
-[PROGRAM] = code_blocks(PAGE, "python")
+NAMES = ["query", "events", "failures", "vote", "callbacks"]
+PROGRAMS = dict(zip(NAMES, programs_with_output(PAGE), strict=True))
+"""Each program with its output. test_examples.py runs them unchanged."""
 
 
 def tables(first_heading: str) -> list[list[list[str]]]:
@@ -72,15 +77,69 @@ def test_callbacks_documented(rows, client):
     }
 
 
-@pytest.mark.parametrize("arguments", [["-c", PROGRAM], [str(EXAMPLE)]], ids=["page", "file"])
+@pytest.mark.extended
+@pytest.mark.parametrize("name", NAMES)
+def test_with_detection_delay(name, capsys):
+    program, output = PROGRAMS[name]
+    options = re.search(r"`(detection_delay=.*?)`", PAGE)[1]
+    delayed = program.replace(") as cluster:", f", {options}, token=1000) as cluster:")
+    assert delayed != program
+    exec(delayed, {})
+    assert capsys.readouterr().out == output
+
+
+class RealFaults:
+    """Causes the simulator's faults on real nodes, as the reader does where the program calls `input`."""
+
+    def __init__(self, cluster):
+        self._cluster = cluster
+
+    def partition(self, *groups):
+        self._cluster.partition(*map(sorted, groups))
+
+    def pause(self, nodeid):
+        node = self._cluster[nodeid]
+        node.signal(signal.SIGSTOP)
+        eventually(lambda: "(stopped)" in Path(f"/proc/{node.pid}/status").read_text())
+
+    def resume(self, nodeid):
+        self._cluster[nodeid].signal(signal.SIGCONT)
+
+    def kill(self, nodeid):
+        self._cluster[nodeid].kill()
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("name", NAMES)
+def test_on_real_nodes(name, start_cluster, capsys):
+    program, output = PROGRAMS[name]
+    program = "\n".join([*program.splitlines()[:-2], "trio.run(main)"])
+    program = program.replace("address=cluster.address(1)", "")
+    config = Config(nodes=three_nodes())
+    if name == "vote":
+        config = Config(nodes=(Node(1), Node(2)), device=Device(votes=None, model="votequorum-ipc"))
+    cluster = start_cluster(config)
+    with cluster[1].namespace():
+        exec(program, {"cluster": RealFaults(cluster)})
+    assert capsys.readouterr().out == output
+
+
+EXAMPLE_OUTPUT = """\
+node 1: total votes 1, quorum 2
+event: members (1,)
+event: quorate=False
+device: vote cast
+event: quorate=True
+node 1: total votes 2, quorum 2
+"""
+
+
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-def test_example_prints_the_documented_output(start_daemon, transport, arguments):
-    """The example must print the documented output and unregister its device."""
+def test_example_votes_and_unregisters(start_daemon, transport):
     nodes = (Node(1), Node(2, "127.0.0.2"))
     node = start_daemon(Config(nodes=nodes, transport=transport, device=Device(votes=None)))
-    [documented] = code_blocks(PAGE, "console")
-    result = node.run([sys.executable, *arguments])
-    assert (result.returncode, result.stderr, result.stdout) == (0, "", documented)
+    result = node.run([sys.executable, str(EXAMPLE)])
+    assert (result.returncode, result.stderr, result.stdout) == (0, "", EXAMPLE_OUTPUT)
     flags = re.search(r"Flags:.*", node.run(["corosync-quorumtool", "-s"]).stdout)[0]
     assert "Qdevice" not in flags
 
