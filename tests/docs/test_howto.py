@@ -126,7 +126,7 @@ diagnosis._COROSYNC_CONF = diagnosis.__file__  # any file that exists
 
 def test_work_waits_for_missing_corosync(host: Host) -> None:
     with running(host, AS_ON_A_CLUSTER_NODE + block("run-while-quorate")) as output:
-        assert output.readline() == block("run-while-quorate", "console")
+        assert output.readline() == block("run-while-quorate", "console", 1)
 
 
 def test_work_stops_on_quorum_loss(served: Served) -> None:
@@ -248,7 +248,7 @@ def test_status_command_shows_who_holds_the_lease(served: Served, tmp_path: Path
 @pytest.mark.parametrize(
     ("page", "program"),
     [
-        ("run-while-quorate", slice(2, 3)),
+        ("run-while-quorate", slice(3, 4)),
         ("write-a-device", slice(1, 2)),
     ],
 )
