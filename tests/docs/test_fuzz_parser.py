@@ -6,6 +6,7 @@ import struct
 import pytest
 from hypothesis import Phase, seed, settings
 
+from fuzz.planted import parsers
 from harness.host import ROOT
 from harness.markdown import code_blocks
 from tests.samples import run_pytest
@@ -14,7 +15,9 @@ from votequorum_ipc import MessageError
 from votequorum_ipc.strategies import almost_valid, cases, fuzz_settings, valid
 
 PAGE = (ROOT / "docs" / "testing" / "fuzz-a-parser.md").read_text()
-PROGRAM, COUNTEREXAMPLE = code_blocks(PAGE, "python", "python no-run")
+FIRST_PROGRAM, COUNTEREXAMPLE, FIX, COMPLETE_FILE = code_blocks(PAGE, "python", "python no-run")
+PROGRAM = COMPLETE_FILE.replace(FIX, "")
+"""All five tests, with the faulty parser."""
 
 KEEPING_PAGE = (ROOT / "docs" / "testing" / "counterexamples.md").read_text()
 KEPT_PROGRAM = code_blocks(KEEPING_PAGE, "python")[0]
@@ -37,11 +40,29 @@ def test_parser_bug_is_found(name):
         seed(0)(names[name])()
 
 
+@pytest.mark.extended
+def test_first_program_fails():
+    names = {}
+    exec(FIRST_PROGRAM, names)
+    with pytest.raises(struct.error):
+        seed(0)(names["test_malformed_message"])()
+
+
+def test_first_program_passes_after_fix():
+    fixed = FIRST_PROGRAM.replace("    view_list =", FIX + "    view_list =")
+    seed(0)(load(fixed)["test_malformed_message"])()
+
+
+def test_planted_bugs_use_five_tests():
+    recipe = parsers.load_recipe("quorum", "none")
+    assert sum(name.startswith("test_") for name in recipe) == 5
+
+
 def test_counterexample_fails():
     shown = dict(vars(cases))
     exec(COUNTEREXAMPLE, shown)
     with pytest.raises(struct.error):
-        load(PROGRAM)["test_malformed_message"].hypothesis.inner_test(shown["message"])
+        load(FIRST_PROGRAM)["test_malformed_message"].hypothesis.inner_test(shown["message"])
 
 
 @pytest.mark.parametrize("name", ["test_valid_message", "test_padding_is_ignored"])
@@ -66,13 +87,9 @@ def test_decode_is_strict():
         test(case)
 
 
-@pytest.mark.parametrize(
-    "name", ["test_malformed_message", "test_any_input", "test_inconsistent_message_is_rejected"]
-)
+@pytest.mark.parametrize("name", re.findall(r"def (test_\w+)", COMPLETE_FILE))
 def test_fixed_parser_passes(name):
-    condition = re.search(r"raise `ParseError` if `(.*?)`", PAGE)[1]
-    fixed = PROGRAM.replace("    view_list =", f"    if {condition}: raise ParseError\n    view_list =")
-    seed(0)(load(fixed)[name])()
+    seed(0)(load(COMPLETE_FILE)[name])()
 
 
 @pytest.mark.slow
