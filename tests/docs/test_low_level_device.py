@@ -1,6 +1,7 @@
 """Run the example of docs/library/low-level-device.md against corosync."""
 
 import contextlib
+import shlex
 import signal
 import subprocess
 import sys
@@ -11,6 +12,7 @@ from harness.config import Config, Device, Node
 from harness.host import ROOT
 from harness.markdown import code_blocks
 from harness.waiting import DEADLINE, eventually
+from tests.docs.terminals import expect, python, serve
 from votequorum_ipc import InfoFlags, QuorumNotification
 from votequorum_ipc.blocking import Votequorum
 
@@ -31,8 +33,22 @@ def voting_device(node, program=PROGRAM):
             process.kill()
 
 
-def test_page_includes_example_source():
-    assert PROGRAM in code_blocks(PAGE, "python")
+def test_excerpt_matches_example():
+    [excerpt] = code_blocks(PAGE, "python no-run")
+    assert excerpt in PROGRAM
+
+
+@pytest.mark.slow
+def test_serve_shows_votes(host):
+    serve_command, device_commands, before_split, after_split = code_blocks(PAGE, "console")
+    with contextlib.ExitStack() as stack:
+        cluster = stack.enter_context(serve(host, serve_command.removeprefix("$ votequorum-ipc serve")))
+        for command in device_commands.splitlines():
+            path, *arguments = shlex.split(command.removeprefix("$ python"))
+            stack.enter_context(python(host, str(ROOT / path), *arguments))
+        expect(cluster, before_split)
+        print("split 1:2", file=cluster.stdin, flush=True)
+        expect(cluster, after_split)
 
 
 def test_device_polls_after_new_ring(start_cluster):
