@@ -6,16 +6,18 @@ against_corosync/test_memory_safety.py watches the real daemon.
 
 from __future__ import annotations
 
+from contextlib import aclosing
 from types import SimpleNamespace
 
 import pytest
 import trio
 
 from tests.cli.command import run_cli
-from votequorum_ipc import Access, cluster_status, run_while_quorate, watch_quorum
+from votequorum_ipc import Access, cluster_status, watch_quorum
 from votequorum_ipc.daemon.node.icmap import Icmap
 from votequorum_ipc.daemon.services.cmap import _Tracker
 from votequorum_ipc.qdevice import QuorumDevice
+from votequorum_ipc.running.lock import LockPermit
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster
 
 pytestmark = pytest.mark.usefixtures("long_cmap_timeout")
@@ -55,15 +57,13 @@ async def device(cluster):
 
 
 async def lock(cluster):
-    async def work():
-        cluster.reload(cluster.config)
-        await trio.sleep(5)
-
-    await run_while_quorate(work, lock="job", address=cluster.address(1), watchdog=False)
+    # Unlike `run_while_quorate`, this returns once the lock has read its settings.
+    async with aclosing(LockPermit("job", stop_within=1, address=cluster.address(1))) as permit:
+        await permit.next_permission()
 
 
 @pytest.mark.parametrize("program", [watcher, device, lock])
-async def test_long_running_program_is_safe(program, prefixes, autojump_clock):
+async def test_long_running_program_is_safe(program, prefixes):
     async with simulated_cluster(2, device=DeviceConfig()) as cluster:
         await program(cluster)
     assert prefixes.tracked
