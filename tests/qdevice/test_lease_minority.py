@@ -173,6 +173,39 @@ async def test_lower_initial_value_is_no_override(tmp_path: Path) -> None:
             assert not await next_vote(device, vote)
 
 
+async def test_rejoined_nodes_end_override(tmp_path: Path) -> None:
+    """corosync still records the operator's value after a joining node has restored the initial one."""
+    async with simulated_cluster(3, device=DeviceConfig(votes=1)) as cluster:
+        start_alone(cluster)
+        async with (
+            lease(tmp_path, address=cluster.address(1)) as device,
+            await cluster.connect(1) as votequorum,
+        ):
+            await votequorum.setexpected(1)
+            assert (await device.ballot()).vote
+            cluster.up(2)
+            assert (await device.ballot()).vote
+            cluster.kill(2)
+            assert MINORITY in (await device.ballot()).reason
+            assert (await votequorum.getinfo()).node_expected_votes == 3
+
+
+@pytest.mark.parametrize(("survivors", "change"), [(1, "up"), (2, "kill")])
+async def test_override_outlasts_membership(tmp_path: Path, survivors: int, change: str) -> None:
+    """With outdated expected votes, a minority can reach the initial value."""
+    async with simulated_cluster(6, expected_votes=4, device=DeviceConfig(votes=2)) as cluster:
+        cluster.kill(*range(survivors + 1, 7))
+        async with (
+            lease(tmp_path, address=cluster.address(1)) as device,
+            await cluster.connect(1) as votequorum,
+        ):
+            await votequorum.setexpected(survivors)
+            assert (await device.ballot()).vote
+            getattr(cluster, change)(2)
+            assert (await device.ballot()).vote
+            assert (await votequorum.getinfo()).node_expected_votes == 4
+
+
 async def test_device_votes_are_polled(tmp_path: Path) -> None:
     async with simulated_cluster(3, device=DeviceConfig(votes=1)) as cluster:
         start_alone(cluster)

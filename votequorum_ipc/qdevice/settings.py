@@ -21,7 +21,7 @@ from ..node.failover import MODEL, TIMEOUT_KEYS, FailoverTimes
 from ..node.nodelist import PREFIX
 from ..node.nodelist_reader import read_nodelist
 from ..node.services import Services
-from ..node.votes import VOTE_KEYS, ConfiguredVotes
+from ..node.votes import VOTE_KEYS, ConfiguredVotes, member_votes
 from ..types import ALL_TRACK_TYPES, FEATURES, InfoFlags, NodeInfo, Value
 from .schedule import Timeouts
 
@@ -126,9 +126,11 @@ class Settings:
         barrier = self._keys.get(_BARRIER)
         if expected_votes > initial:
             return expected_votes == barrier
-        # A start, a reload or a key change on any member also results in the initial value. It only counts
-        # if corosync has raised the operator's lower value to it.
-        return isinstance(barrier, int) and barrier < initial
+        if not isinstance(barrier, int) or barrier >= initial:
+            return False  # A start, a reload or a key change on any member has the same result.
+        # corosync raises the operator's value to the votes of the members and the device. If that doesn't
+        # explain the initial value, other nodes have been back since, and may be quorate on their own.
+        return max(barrier, member_votes(info)) + votes.device >= initial
 
     async def _refresh_votes(self, cmap: Cmap) -> None:
         if cmap is not self._tracking:
