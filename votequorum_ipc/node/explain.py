@@ -26,7 +26,8 @@ PCS_HINT: Final = (
 LEASE_CONFLICT: Final = (
     "if the quorum device uses a lease, wait_for_all prevents a failover: losing the holder ends quorum "
     "until all nodes are back. In that case, while all nodes are up, delete wait_for_all from corosync.conf, "
-    "reload, and restart corosync on one node at a time (see docs/operations/lease.md)"
+    "reload, and restart corosync on one node at a time, each time moving the lease away first "
+    "(see docs/operations/lease.md)"
 )
 
 
