@@ -15,7 +15,8 @@ from hypothesis import strategies as st
 
 from harness.waiting import DEADLINE
 from votequorum_ipc.addresses import locate
-from votequorum_ipc.fuzzing import check_client, check_server, checks, hostile_server, serving, turns
+from votequorum_ipc.fuzzing import check_client, check_server, hostile_server, server_turns, serving, turns
+from votequorum_ipc.fuzzing.server_runs import ServerCheck
 from votequorum_ipc.fuzzing.turns import turn_at
 from votequorum_ipc.strategies import ServerScript
 from votequorum_ipc.strategies.cases import Connect
@@ -199,6 +200,28 @@ def test_mixed_server_waits(other, start_other, shop):
     assert checker.process.stdout.readline() == "done\n"
 
 
+def test_trial_waits_for_late_exit(shop):
+    """Like a server that opens a taken socket from a timer, this one fails after it has begun to serve."""
+    command = after("import signal; signal.alarm(1)", shop)
+    server = ServerCheck(command, ADDRESS, PROBE, DEADLINE, check_leaks=False, check_shutdown=True)
+    assert not server.can_serve(["shop"], [Connect(0, "shop")], after=DEADLINE)
+
+
+def test_passed_trial_is_remembered(other, start_other, shop, tmp_path):
+    command = after(f"open('{tmp_path}/starts', 'ab', 0).write(b'.')", shop)
+    other.run("listen('cpg')")
+    checker = start_other()
+    for _ in range(3):
+        assert checker.run(f"check_shop({command!r})") == "done"
+    assert (tmp_path / "starts").read_text() == "...."
+
+
+def test_no_trial_during_outage(other, start_other, shop):
+    """The other test has stopped its server, and a trial run could take the socket."""
+    other.run("reserve('cpg')")
+    assert start_other().run(f"check_shop({shop!r})") == "waiting"
+
+
 def test_own_service_waits_for_check(other, start_other, shop):
     """That check's socket comes and goes, so a trial run would prove nothing."""
     other.run(f"begin('cpg', '@{NAME}-cpg')")
@@ -358,14 +381,18 @@ def test_trial_exceeds_no_deadline(shop, monkeypatch):
     elapsed = 0
     perf_counter = time.perf_counter
 
-    def can_serve(*_):
+    def can_serve(*_, after):
         nonlocal elapsed
         elapsed += 3600
         return True
 
-    monkeypatch.setattr(checks, "is_reserved", lambda _: True)
-    monkeypatch.setattr(checks.ServerCheck, "can_serve", can_serve)
-    monkeypatch.setattr(checks, "time", types.SimpleNamespace(monotonic=lambda: elapsed))
+    monkeypatch.setattr(server_turns, "is_reserved", lambda name: name.endswith("cpg"))
+    monkeypatch.setattr(server_turns, "services_at", lambda _: ["cpg"])
+    monkeypatch.setattr(server_turns, "_passed_trials", set())
+    monkeypatch.setattr(ServerCheck, "can_serve", can_serve)
+    monkeypatch.setattr(
+        server_turns, "time", types.SimpleNamespace(monotonic=lambda: elapsed, sleep=lambda _: None)
+    )
     monkeypatch.setattr(time, "perf_counter", lambda: perf_counter() + elapsed)
 
     @settings(deadline=1800 * 1000, database=None)

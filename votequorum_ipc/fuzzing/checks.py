@@ -7,15 +7,13 @@ import math
 import os
 import subprocess
 import tempfile
-import time
 import warnings
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import IO, Final
 
-from ..addresses import KNOWN_SERVICES
 from ..strategies import Frame, ServerScript
-from ..strategies.steps import Connect, Step
+from ..strategies.steps import Step
 from .command import Command
 from .descendants import find_orphans, kill_with_descendants, wait_for_workers, wait_until_idle
 from .pauses import Patience, patience_for, remember_pause
@@ -31,7 +29,7 @@ from .sanitizers import (
     valgrind_report,
 )
 from .server import IDLE_TIMEOUT, running_server, served_by
-from .turns import is_reserved, possible_services, turn_at
+from .turns import turn_at
 
 # isort: split
 # Keep these imports last. If hypothesis isn't installed, we want the import from `strategies` to fail first,
@@ -40,8 +38,9 @@ from hypothesis import currently_in_test_context
 
 from .engine import format_case
 from .reduction import reduce_attack
-from .runs import Run, extend_deadlines, run_case
+from .runs import Run, run_case
 from .server_runs import ServerCheck
+from .server_turns import turn_for
 
 _CLIENT_TIMEOUT: Final = 15.0
 """The default `timeout` of `check_client`. If there is no timeout, a healthy run still ends after this."""
@@ -145,34 +144,9 @@ def check_server(
         # and as a report in the next, so all failures must come from this line.
         raise error
 
-    with _turn_for(server, steps):
+    with turn_for(server, steps):
         run_case(command, steps, timeout, check)
     _warn_if_shutdown_is_unchecked(server)
-
-
-@contextlib.contextmanager
-def _turn_for(server: ServerCheck, steps: Sequence[Step]) -> Iterator[None]:
-    """Reserve the services of the steps, and corosync's too, unless the server works without them."""
-    address = os.fspath(server.address)
-    used = {step.service for step in steps if isinstance(step, Connect)}
-    possible = possible_services(address) if used else set()
-    # In the file system, a trial run could replace the other test's socket.
-    if possible and used.isdisjoint(KNOWN_SERVICES) and address.startswith("@"):
-        sockets = [address.replace("{service}", service) for service in possible]
-        with turn_at(address, used, server.command, steady=sockets):
-            if not any(map(is_reserved, sockets)) or _passes_trial(server, used, steps):
-                yield
-                return
-    with turn_at(address, used | possible, server.command):
-        yield
-
-
-def _passes_trial(server: ServerCheck, services: set[str], steps: Sequence[Step]) -> bool:
-    """Try the server beside another test. Like the wait that it replaces, this counts toward no deadline."""
-    start = time.monotonic()
-    can_serve = server.can_serve(services, steps)
-    extend_deadlines(time.monotonic() - start)
-    return can_serve
 
 
 def _warn_if_shutdown_is_unchecked(server: ServerCheck) -> None:

@@ -100,6 +100,8 @@ class ServerCheck:
     timeout: float
     check_leaks: bool
     check_shutdown: bool
+    start_delay: float = 0.0
+    """Seconds for which a new server must keep running before it gets the steps."""
     failed_baseline: Failure | None = None
     """Set if we have ignored a failed shutdown, because the baseline fails too."""
 
@@ -118,11 +120,10 @@ class ServerCheck:
             return None
         return failure
 
-    def can_serve(self, services: Collection[str], steps: Sequence[Step]) -> bool:
-        """Return whether a new server starts and serves a well-behaved client."""
-        # With a grace period, a server also fails if another of its threads gives up on a socket.
+    def can_serve(self, services: Collection[str], steps: Sequence[Step], *, after: float) -> bool:
+        """Return whether a new server serves a well-behaved client once it has run for `after` seconds."""
         run = Run(self.timeout, is_reported=True, grace=SHORT_GRACE)
-        failure = self._run_baseline(sorted(services), steps, run)
+        failure = replace(self, start_delay=after)._run_baseline(sorted(services), steps, run)
         return failure is None or failure.stage is Stage.SHUTDOWN
 
     def _confirm(self, failure: Failure, steps: Sequence[Step], run: Run) -> Failure:
@@ -191,6 +192,7 @@ class ServerCheck:
         sender = Sender(self.address, steps, self.probe, timing, self.timeout, run, repr(self.command))
         with started_server(self.command, self.address, services or None, environment) as (process, output):
             server = _Server(self.command, process, output, run)
+            wait_for_exit(process, self.start_delay)
             before = held_resources(process.pid) if check_leaks else None
             verdict = sender.attack()
             if verdict == SERVED and before is not None:

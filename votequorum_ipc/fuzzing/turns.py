@@ -3,7 +3,8 @@
 Each of a server's sockets has a lock, so that "@shop" conflicts with "@{service}" if the service is "shop".
 We don't know all of a server's sockets before it has started, so the address as a whole has a lock too. A
 check holds it throughout. A block releases it once the server listens, because the block may be waiting for
-another process that uses another service.
+another process that uses another service. Because "@cpg" is both an address and a socket, a separate "start
+at" lock tells a check there, whose server comes and goes, from a block, whose server stays.
 
 A lock is a bound abstract socket, which belongs to the network namespace and vanishes with its process. The
 names of three more kinds of socket describe the locks:
