@@ -24,9 +24,10 @@ def test_layout_selects_message(strategy, services, messages, expected):
     assert {value.layout for value in drawn if isinstance(value, Frame)} == expected
 
 
-def test_layout_among_names():
+@pytest.mark.parametrize("collect", [list, iter])
+def test_layout_among_names(collect):
     by_name = valid(messages=["getinfo request", "setvotes request"])
-    mixed = valid(messages=[votequorum.SETVOTES, "getinfo request"])
+    mixed = valid(messages=collect([votequorum.SETVOTES, "getinfo request"]))
     assert sample(mixed, 25) == sample(by_name, 25)
 
 

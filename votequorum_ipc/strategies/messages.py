@@ -182,6 +182,7 @@ def _select_layouts(
         return candidates
     if isinstance(messages, str | Layout):
         messages = [messages]
+    messages = list(messages)
     names = []
     for message in messages:
         if not isinstance(message, Layout):
