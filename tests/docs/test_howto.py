@@ -21,6 +21,7 @@ from harness.host import ROOT, Host
 from harness.markdown import code_blocks
 from harness.waiting import DEADLINE, eventually
 from tests.cli.command import on_host
+from tests.docs.terminals import python
 from tests.samples import run_pytest
 from votequorum_ipc import blocking
 
@@ -104,15 +105,9 @@ def served(real_corosync: None, tmp_path_factory: pytest.TempPathFactory) -> Ite
 @contextlib.contextmanager
 def running(host: Host, program: str) -> Iterator[IO[str]]:
     """Start a long-running program, and capture its stdout and stderr together."""
-    command = host.command([sys.executable, "-u", "-c", program])
-    with subprocess.Popen(
-        command, text=True, env=ENVIRONMENT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
-    ) as process:
-        try:
-            assert process.stdout
-            yield process.stdout
-        finally:
-            process.kill()
+    with python(host, "-c", program) as process:
+        assert process.stdout
+        yield process.stdout
 
 
 AS_ON_A_CLUSTER_NODE = """
