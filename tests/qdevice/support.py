@@ -1,4 +1,4 @@
-"""Helpers for running quorum devices on a real cluster, and for checking how corosync sees them."""
+"""Helpers for running quorum devices, and for checking how corosync sees them."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import datetime
 import re
 import shutil
 from collections.abc import AsyncIterator, Callable
+from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
@@ -41,6 +42,33 @@ async def yes(_: View) -> bool:
 async def no(_: View) -> bool:
     """A vote callback that always returns False."""
     return False
+
+
+@dataclass
+class Store:
+    """One node's connection to a lease's records. The faults occur after a write has taken effect."""
+
+    records: dict[int, bytes]
+    read_delay: float = 0
+    write_delay: float = 0
+    loses_response: bool = False
+    is_full: bool = False
+
+    async def read(self):
+        newest = max(self.records.items(), default=None)
+        await trio.sleep(self.read_delay)
+        return newest
+
+    async def write(self, number, record):
+        if self.is_full:
+            raise OSError("the store is full")
+        is_newest = number > max(self.records, default=0)
+        if is_newest:
+            self.records[number] = record
+        await trio.sleep(self.write_delay)
+        if self.loses_response:
+            raise OSError("the response was lost")
+        return is_newest
 
 
 @contextlib.asynccontextmanager

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import logging
 import math
-from dataclasses import dataclass
 from functools import partial
 
 import pytest
@@ -15,35 +14,10 @@ from votequorum_ipc import RingId, Timeout
 from votequorum_ipc.qdevice import Lease, View, run_qdevice
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster
 
+from .support import Store
+
 INTERVAL = 2
 TIME_FOR_ROUND = 9
-
-
-@dataclass
-class Store:
-    """One node's connection to the shared records. The faults occur after a write has taken effect."""
-
-    records: dict[int, bytes]
-    read_delay: float = 0
-    write_delay: float = 0
-    loses_response: bool = False
-    is_full: bool = False
-
-    async def read(self):
-        newest = max(self.records.items(), default=None)
-        await trio.sleep(self.read_delay)
-        return newest
-
-    async def write(self, number, record):
-        if self.is_full:
-            raise OSError("the store is full")
-        is_newest = number > max(self.records, default=0)
-        if is_newest:
-            self.records[number] = record
-        await trio.sleep(self.write_delay)
-        if self.loses_response:
-            raise OSError("the response was lost")
-        return is_newest
 
 
 class Node:

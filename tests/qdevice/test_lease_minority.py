@@ -93,6 +93,49 @@ async def test_setexpected_keeps_minority_vote(tmp_path: Path, expected_votes: i
         assert cluster.model.node(1).quorate
 
 
+async def test_corosync_all_votes_are_no_override(start_daemon: StartDaemon, tmp_path: Path) -> None:
+    nodes = tuple(Node(nodeid, f"127.0.0.{nodeid}") for nodeid in (1, 2, 3))
+    daemon = start_daemon(Config(nodes=nodes, device=Device(model="votequorum-ipc", votes=1)))
+    with daemon.namespace():
+        async with lease(tmp_path) as device, Votequorum.initialize() as votequorum:
+            await votequorum.setexpected(4)
+            assert MINORITY in (await device.ballot()).reason
+
+
+async def test_override_holds_if_larger_minority_suffices(tmp_path: Path) -> None:
+    """The lone node must keep the lease, so that quorum returns as soon as a second node does."""
+    async with (
+        simulated_cluster(5, device=DeviceConfig(votes=1)) as cluster,
+        lease(tmp_path, address=cluster.address(1)) as device,
+        await cluster.connect(1) as votequorum,
+    ):
+        cluster.kill(2, 3, 4, 5)
+        await device.ballot()
+        await votequorum.setexpected(4)
+        assert (await device.ballot()).vote
+        assert not cluster.has_quorum(1)
+
+
+async def test_override_counts_restored_device_votes(tmp_path: Path) -> None:
+    """A rescue sets the device's votes to 0, and another node's file restores them, but not in this cmap."""
+    async with (
+        simulated_cluster(5, device=DeviceConfig(votes=1)) as cluster,
+        lease(tmp_path, address=cluster.address(1)) as device,
+        Cmap.initialize(address=cluster.address(1)) as cmap,
+        await cluster.connect(1) as votequorum,
+    ):
+        cluster.kill(2, 3, 4, 5)
+        await device.ballot()
+        await cmap.set("quorum.device.votes", 0, ValueType.UINT32)
+        await votequorum.setexpected(1)
+        cluster.up(2, 3)
+        await device.ballot()
+        cluster.kill(3)
+        assert (await device.ballot()).vote
+        info = await votequorum.getinfo()
+        assert (info.qdevice_votes, info.quorum, info.quorate) == (1, 3, True)
+
+
 async def test_reload_is_not_taken_for_setexpected(tmp_path: Path) -> None:
     """A reload also lowers the expected votes, and votequorum sends the same notification."""
     async with (

@@ -104,6 +104,15 @@ class ConfiguredVotes:
             return ""
         return f"this partition would have only {votes} of {self.total} votes with the device, not a majority"
 
+    def minority_can_reach_quorum(self, info: NodeInfo) -> bool:
+        """Return whether the most votes that a minority can have would be a quorum with the device's vote.
+
+        The current members don't matter: they can change at any time, and getinfo lags behind them.
+        """
+        largest_minority = self.total // 2 - self.device
+        # corosync adopts the device's votes from other nodes, so it can count more than our cmap shows.
+        return largest_minority + info.qdevice_votes >= info.quorum
+
     def split_brain_warning(self, *, refuses_minorities: bool) -> str:
         """Explain that two partitions can be quorate although the device votes for only one, or return "".
 

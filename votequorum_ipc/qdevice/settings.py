@@ -116,9 +116,11 @@ class Settings:
         return self.votes.minority_reason(members, info)
 
     def _is_overridden(self, votes: ConfiguredVotes, info: NodeInfo) -> bool:
-        """Return whether the expected votes are the result of setexpected."""
+        """Return whether the expected votes are the result of a setexpected that can help a minority."""
         if votes.tracking:
             return False
+        if not votes.minority_can_reach_quorum(info):
+            return False  # A minority would only keep the lease from a partition that can use it.
         expected_votes = info.node_expected_votes
         initial = votes.initial_expected
         if expected_votes < initial:
