@@ -14,6 +14,7 @@ from harness.config import Config, Device, Node
 from harness.daemon import Daemon
 from harness.host import ROOT, Process
 from harness.waiting import DEADLINE, eventually
+from tests.check.device_settings import ACCEPTED, ALWAYS_REJECTED, BASE, REJECTED_BY_DEFAULT
 from tests.conftest import StartDaemon
 from tests.qdevice.support import CAST, no, require_program
 from votequorum_ipc import Cmap, Exist, NodelistNotification, Votequorum
@@ -139,3 +140,39 @@ async def test_new_device_takes_over_old_registration(node: Daemon) -> None:
         async with QuorumDevice("Qdevice") as device, Votequorum.initialize() as votequorum:
             assert CAST in (await votequorum.getinfo()).flags
             await device.cast(True)
+
+
+WIDEST_LIMITS = (
+    "heuristics_min_timeout=250,heuristics_max_timeout=4294967295,"
+    "heuristics_min_interval=250,heuristics_max_interval=4294967295"
+)
+
+
+def votes_with(node: Daemon, key: str, value: str, *options: str) -> bool:
+    """Start corosync-qdevice with a setting, and return whether it votes instead of exiting."""
+    for name, text in (BASE | {key: value}).items():
+        node.run(["corosync-cmapctl", "-s", "--", f"quorum.device.{name}", "str", text], check=True)
+    device = start(node, ["corosync-qdevice", "-f", *options])
+    eventually(lambda: not device.alive or QUORATE in quorumtool(node))
+    votes = device.alive
+    terminate(device)
+    return votes
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(("key", "value"), ALWAYS_REJECTED)
+def test_setting_stops_corosync_qdevice(node: Daemon, key: str, value: str) -> None:
+    assert not votes_with(node, key, value, "-S", WIDEST_LIMITS)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(("key", "value"), REJECTED_BY_DEFAULT)
+def test_timer_needs_wider_limits(node: Daemon, key: str, value: str) -> None:
+    assert not votes_with(node, key, value)
+    assert votes_with(node, key, value, "-S", WIDEST_LIMITS)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(("key", "value"), ACCEPTED)
+def test_corosync_qdevice_accepts_setting(node: Daemon, key: str, value: str) -> None:
+    assert votes_with(node, key, value)

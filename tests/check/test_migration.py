@@ -420,6 +420,24 @@ def test_only_shrinking_gets_a_warning(options, warning, tmp_path):
     assert plan(small, large).warnings == ()
 
 
+REMOVALS = {
+    "one node": (conf(3, *CUSTOM), conf(2, *CUSTOM), ["node 3"]),
+    "two nodes": (conf(5, *CUSTOM), conf(3, *CUSTOM), ["nodes 4 and 5"]),
+    "node and device": (conf(4, *CUSTOM), conf(3), ["node 4"]),
+    "full stop": (conf(3, *CUSTOM), udpu(conf(2, *CUSTOM)), ["node 3"]),
+    "new id": (conf(3, *CUSTOM), conf(3, *CUSTOM).replace("nodeid: 3", "nodeid: 7"), []),
+    "only the device": (conf(3, *CUSTOM), conf(3), []),
+    "new device": (conf(3), conf(2, *CUSTOM), []),
+    "corosync-qdevice": (conf(3, *DEVICE), conf(2, *DEVICE), []),
+}
+
+
+@pytest.mark.parametrize(("old", "new", "named_nodes"), REMOVALS.values(), ids=REMOVALS)
+def test_removed_node_must_disable_device(old, new, named_nodes):
+    warnings = "\n".join(plan(old, new).warnings)
+    assert re.findall(r"disable the quorum device on (.*?) as part", warnings) == named_nodes
+
+
 ADDS_DEVICE = "adding a quorum device"
 STOPS_COROSYNC = "stopping corosync"
 

@@ -26,6 +26,7 @@ from typing import Final
 
 from .._qnetd import QnetdTiming
 from ..cluster import ClusterConfig, TieBreaker
+from ..cluster.corosync_conf.keys import NUMBER
 from ..cluster.options import file_keys
 from ..cluster.totem import totem_settings
 
@@ -119,7 +120,7 @@ class DeviceModel:
         tie_breaker: TieBreaker | int = TieBreaker.LOWEST
         if configured == "highest":
             tie_breaker = TieBreaker.HIGHEST
-        elif configured.isdecimal():
+        elif NUMBER.fullmatch(configured):
             tie_breaker = int(configured)
         keeps_active = setting("keep_active_partition_tie_breaker", "on").lower() in ("on", "yes", "1")
         keeps_vote = kind is DeviceKind.TWO_NODE_LMS or (kind is DeviceKind.LMS and bool(config.wait_for_all))

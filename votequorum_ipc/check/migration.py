@@ -28,12 +28,12 @@ from ..cluster.corosync_conf import CorosyncConf
 from ..cluster.corosync_conf.reading import mistakes_of, requirements_of
 from ..cluster.corosync_conf.remarks import Requirement
 from .certificates import certificate_warnings
-from .descriptions import format_nodeids
+from .descriptions import format_nodeids, name_nodes
 from .devices import DeviceKind
 from .failures import FailureAnalysis
 from .healthy_cluster import HealthyCluster
 from .link_changes import LinkChanges, moved_links
-from .qdevice_keys import device_kind, startup_error
+from .qdevice_keys import device_kind, device_warnings, startup_error
 from .settings import (
     Method,
     derives_ping_timers,
@@ -108,6 +108,10 @@ def restart_warnings(old: CorosyncConf, new: CorosyncConf) -> list[str]:
     error = startup_error(new.cluster)
     if error and error != startup_error(old.cluster):
         warnings.append(f"corosync-qdevice would fail to start with the new file: {error}")
+    old_device_warnings = device_warnings(old.cluster)
+    for warning in device_warnings(new.cluster):
+        if warning not in old_device_warnings:
+            warnings.append(f"with the new file, {warning}")
     for requirement in _new_requirements(old, new):
         warnings.append(f"corosync might not start again with the new file; first check {requirement}")
     return warnings
@@ -226,6 +230,13 @@ class _Planner:
 
     def _common_warnings(self, *, stops_corosync: bool) -> Iterator[str]:
         """Yield the warnings that apply to both a live plan and a full stop."""
+        removed = sorted(set(self._old.nodeids).difference(self._successors))
+        if removed and _has_custom_device(self._old):
+            yield (
+                f"stop and disable the quorum device on {name_nodes(removed)} as part of the removal: a "
+                "removed node keeps the old file, so its device can make it quorate on its own, even after a "
+                "reboot; with a Lease, follow 'Removing a node' in docs/operations/lease.md"
+            )
         yield from self._stack_warnings(stops_corosync=stops_corosync)
         yield from certificate_warnings(self._old, self._new, self._successors.values())
 
@@ -274,9 +285,8 @@ class _Planner:
                 "because of expected_votes_tracking or allow_downscale; to correct that, stop corosync on "
                 f"all nodes, delete {self._tracking_file} on each, and start them again"
             )
-        has_custom_device = self._new.device is not None and device_kind(self._new) is None
         stops_nodes = self._restart_keys() or not all(map(self._stays, self._old.nodeids))
-        if has_custom_device and stops_nodes and not self._keys(Method.RESTART_DEVICE):
+        if _has_custom_device(self._new) and stops_nodes and not self._keys(Method.RESTART_DEVICE):
             yield (
                 "the plan assumes that the quorum device keeps voting when a node stops; with a Lease, first "
                 "stop the device on that node, and wait until another node holds the lease and votes"
@@ -476,6 +486,10 @@ def _hold(conf: CorosyncConf) -> int:
 
 def _nodes_on_link_0(config: ClusterConfig) -> int:
     return sum(0 in node.links for node in config.nodes)
+
+
+def _has_custom_device(config: ClusterConfig) -> bool:
+    return config.device is not None and device_kind(config) is None
 
 
 def _device_program(config: ClusterConfig) -> str:

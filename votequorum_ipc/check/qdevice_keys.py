@@ -3,20 +3,37 @@
 If corosync-qdevice fails to start, corosync still runs, but it never receives the device's vote. If a
 `device` section has no `net` section, we assume that it belongs to a custom device program.
 
-The checks and their order follow qdevice-net-instance.c and qdevice-net-algo-ffsplit.c in corosync-qdevice
-3.0.3.
+The checks follow qdevice-instance.c, qdevice-net-instance.c and qdevice-net-algo-ffsplit.c in
+corosync-qdevice 3.0.3.
 """
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 from ..cluster import ClusterConfig
+from ..cluster.config import MAX_UINT32
+from ..cluster.corosync_conf.addresses import parse_address
+from ..cluster.corosync_conf.keys import NUMBER
 from .devices import DeviceKind
 
-_NET_PREFIX: Final = "quorum.device.net."
+_TRUE: Final = ("yes", "on", "1")
 _FALSE: Final = ("no", "off", "0")
-_BOOLEANS: Final = ("yes", "on", "1", *_FALSE)
+_BOOLEANS: Final = (*_TRUE, *_FALSE)
+
+_ENABLING_MODES: Final = (*_TRUE, "sync")
+_COMMAND_KEY: Final = re.compile(r"exec_[^.]+")
+
+_DEFAULT_TIMER_LIMITS: Final = {
+    "timeout": (1000, 120_000),
+    "sync_timeout": (1000, 120_000),
+    "interval": (1000, 3_600_000),
+}
+"""The minimum and maximum of each timer of the heuristics, in milliseconds."""
+
+_WIDEST_TIMER_LIMITS: Final = (250, MAX_UINT32)
+"""How far `corosync-qdevice -S` can widen those limits."""
 
 
 def device_kind(config: ClusterConfig) -> DeviceKind | None:
@@ -37,7 +54,34 @@ def startup_error(config: ClusterConfig) -> str | None:
     net = _net_settings(config)
     if not net:
         return None
-    return _connection_error(net, config) or _option_error(net) or _algorithm_error(net, config)
+    return (
+        _connection_error(net, config)
+        or _option_error(net)
+        or _algorithm_error(net, config)
+        or _heuristics_error(_section(config, "heuristics"))
+    )
+
+
+def device_warnings(config: ClusterConfig) -> list[str]:
+    """List the settings that may keep corosync-qdevice from voting, but aren't a `startup_error`."""
+    net = _net_settings(config)
+    if not net:
+        return []
+    warnings = []
+    if "host" in net and parse_address(net["host"]) is None:
+        warnings.append(
+            "corosync-qdevice would never reach corosync-qnetd: net.host must be one host name or "
+            f"IP address, without a port or brackets, got {net['host']!r}"
+        )
+    heuristics = _section(config, "heuristics")
+    for name, limits in _DEFAULT_TIMER_LIMITS.items():
+        value = heuristics.get(name, "")
+        if _is_in_range(value, *_WIDEST_TIMER_LIMITS) and not _is_in_range(value, *limits):
+            warnings.append(
+                "corosync-qdevice would fail to start, unless its -S option widens the limits: "
+                f"{_timer_error(name, value)}"
+            )
+    return warnings
 
 
 def tls_host(config: ClusterConfig) -> str | None:
@@ -50,8 +94,8 @@ def tls_host(config: ClusterConfig) -> str | None:
 
 def unchecked_device_settings(config: ClusterConfig) -> list[str]:
     """List the settings that affect the device's vote but are not modeled."""
-    mode = config.file_keys.get("quorum.device.heuristics.mode")
-    if config.device is None or mode is None or mode.value not in ("on", "sync"):
+    mode = _section(config, "heuristics").get("mode", "off")
+    if config.device is None or mode.lower() not in _ENABLING_MODES:
         return []
     return ["the quorum device's heuristics, which can make it vote for a different partition"]
 
@@ -60,10 +104,16 @@ def _net_settings(config: ClusterConfig) -> dict[str, str]:
     """Return the keys of the `net` section, or an empty dict if corosync-qdevice is not configured."""
     if config.device is None or config.device.model != "net":
         return {}
+    return _section(config, "net")
+
+
+def _section(config: ClusterConfig, section: str) -> dict[str, str]:
+    """Return the keys of a subsection of `device`. corosync-qdevice ignores those that aren't strings."""
+    prefix = f"quorum.device.{section}."
     settings = {}
     for name, entry in config.file_keys.items():
-        if name.startswith(_NET_PREFIX):
-            settings[name.removeprefix(_NET_PREFIX)] = str(entry.value)
+        if name.startswith(prefix) and isinstance(entry.value, str):
+            settings[name.removeprefix(prefix)] = entry.value
     return settings
 
 
@@ -83,7 +133,7 @@ def _option_error(net: dict[str, str]) -> str | None:
     if net.get("algorithm", "ffsplit") not in ("ffsplit", "lms", "2nodelms"):
         return f"net.algorithm must be ffsplit, lms or 2nodelms, got {net['algorithm']!r}"
     tie_breaker = net.get("tie_breaker", "lowest")
-    if tie_breaker not in ("lowest", "highest") and not _is_in_range(tie_breaker, 1, 2**32 - 1):
+    if tie_breaker not in ("lowest", "highest") and not _is_in_range(tie_breaker, 1, MAX_UINT32):
         return f"net.tie_breaker must be lowest, highest or a node id, got {tie_breaker!r}"
     if "connect_timeout" in net and not _is_in_range(net["connect_timeout"], 1000, 120_000):
         return f"net.connect_timeout must be between 1000 and 120000, got {net['connect_timeout']!r}"
@@ -107,5 +157,26 @@ def _algorithm_error(net: dict[str, str], config: ClusterConfig) -> str | None:
     return None
 
 
+def _heuristics_error(heuristics: dict[str, str]) -> str | None:
+    # The timers are read even if the heuristics are off.
+    for name in _DEFAULT_TIMER_LIMITS:
+        if name in heuristics and not _is_in_range(heuristics[name], *_WIDEST_TIMER_LIMITS):
+            return _timer_error(name, heuristics[name])
+    mode = heuristics.get("mode", "off")
+    if mode.lower() in _FALSE:
+        return None
+    if mode.lower() not in _ENABLING_MODES:
+        return f"heuristics.mode must be on, off or sync, got {mode!r}"
+    for name, command in heuristics.items():
+        if _COMMAND_KEY.fullmatch(name) and not command:
+            return f"heuristics.{name} must be a command, but is empty"
+    return None
+
+
+def _timer_error(name: str, value: str) -> str:
+    minimum, maximum = _DEFAULT_TIMER_LIMITS[name]
+    return f"heuristics.{name} must be between {minimum} and {maximum} milliseconds, got {value!r}"
+
+
 def _is_in_range(text: str, minimum: int, maximum: int) -> bool:
-    return text.strip().isdecimal() and minimum <= int(text) <= maximum
+    return NUMBER.fullmatch(text) is not None and minimum <= int(text) <= maximum

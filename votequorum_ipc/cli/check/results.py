@@ -12,7 +12,7 @@ import click
 from ...check import Bounds, DeviceKind, Property, Report, Stopped, check
 from ...check.availability import Estimate
 from ...check.caveats import conflicts_with_lease
-from ...check.qdevice_keys import device_kind, startup_error, unchecked_device_settings
+from ...check.qdevice_keys import device_kind, device_warnings, startup_error, unchecked_device_settings
 from ...check.qnetd_timeouts import timeout_warning
 from ...check.remedies import with_remedies
 from ...check.report import (
@@ -52,6 +52,7 @@ class Result:
         warnings = list(conf.warnings)
         if error := startup_error(conf.cluster):
             warnings.append(f"corosync-qdevice would fail to start: {error}")
+        warnings.extend(device_warnings(conf.cluster))
         if warning := timeout_warning(conf.cluster, self.report.device):
             warnings.append(
                 f"{warning}. While all nodes are up, reload, and then restart corosync-qdevice on each node"
