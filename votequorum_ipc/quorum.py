@@ -138,7 +138,11 @@ class Quorum(Handle[QuorumEvent]):
             raise MessageError(f"unknown quorum type {response.quorum_type}", field="quorum_type") from None
 
     async def getquorate(self) -> bool:
-        """Return whether this node's partition is quorate (quorum_getquorate(3))."""
+        """Return whether this node's partition is quorate (quorum_getquorate(3)).
+
+        While a new ring waits for a quorum device's vote, this call can block for up to
+        quorum.device.sync_timeout (30 s by default), although corosync is healthy.
+        """
         response = await self._call(Call(wire.GETQUORATE, wire.GETQUORATE_RESPONSE))
         return bool(response.quorate)
 

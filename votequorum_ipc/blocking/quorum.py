@@ -101,7 +101,11 @@ class Quorum(Handle[QuorumEvent]):
         return cls(run_blocking(coroutine, timeout, RunLock()))
 
     def getquorate(self, *, timeout: float | None = None) -> bool:
-        """Return whether this node's partition is quorate (quorum_getquorate(3))."""
+        """Return whether this node's partition is quorate (quorum_getquorate(3)).
+
+        While a new ring waits for a quorum device's vote, this call can block for up to
+        quorum.device.sync_timeout (30 s by default), although corosync is healthy.
+        """
         return self._run(self._handle.getquorate(), timeout)
 
     def trackstart(self, flags: TrackFlags = TrackFlags.CHANGES, *, timeout: float | None = None) -> None:

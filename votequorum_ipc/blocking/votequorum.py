@@ -182,6 +182,9 @@ class Votequorum(Handle[VotequorumEvent]):
     def qdevice_update(self, oldname: str, newname: str, *, timeout: float | None = None) -> None:
         """Rename the device (votequorum_qdevice_update(3)).
 
+        Unlike the simulator, corosync responds before the name has changed. Wait until `getinfo` reports
+        `newname` as its `qdevice_name`, or a poll with that name can raise `InvalidParam`.
+
         Raises:
             NotExist: No device is registered.
             InvalidParam: The registered device is not named `oldname`.
