@@ -34,8 +34,9 @@ def voting_device(node, program=PROGRAM):
 
 
 def test_excerpt_matches_example():
-    [excerpt] = code_blocks(PAGE, "python no-run")
-    assert excerpt in PROGRAM
+    loop, main = code_blocks(PAGE, "python no-run")
+    assert loop in PROGRAM
+    assert main in PROGRAM
 
 
 @pytest.mark.slow
