@@ -30,6 +30,14 @@ def test_work_restarts_after_heal(host):
 
 
 @pytest.mark.extended
+def test_work_runs_under_trio(host):
+    run = re.search(r"`(trio\.run\(.*?)`", PAGE)[1]
+    program = PROGRAM.replace("asyncio.run(run_while_quorate(work))", run).replace("asyncio", "trio")
+    with serve(host), python(host, "-c", program) as process:
+        expect(process, "working\nworking\n")
+
+
+@pytest.mark.extended
 def test_lock_waits_at_first(host):
     with serve(host), python(host, "-c", LOCK_PROGRAM) as program:
         expect(program, LOCK_OUTPUT)

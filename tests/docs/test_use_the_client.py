@@ -88,6 +88,18 @@ def test_with_detection_delay(name, capsys):
     assert capsys.readouterr().out == output
 
 
+def test_initialize_with_timeout(capsys):
+    program, output = PROGRAMS["query"]
+    call = "Votequorum.initialize(address=cluster.address(1))"
+    limited = program.replace(
+        f"async with {call} as vq:",
+        f"with trio.fail_after({DEADLINE}):\n        vq = await {call}\n    async with vq:",
+    )
+    assert limited != program
+    exec(limited, {})
+    assert capsys.readouterr().out == output
+
+
 class RealFaults:
     """Causes the simulator's faults on real nodes, as the reader does where the program calls `input`."""
 

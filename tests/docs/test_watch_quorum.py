@@ -1,0 +1,22 @@
+"""Follow the first run of docs/library/watch-quorum.md. test_howto.py covers its service."""
+
+import pytest
+
+from harness.host import ROOT
+from harness.markdown import code_blocks
+from tests.docs.terminals import expect, python, serve
+
+PAGE = (ROOT / "docs" / "library" / "watch-quorum.md").read_text()
+PROGRAM = code_blocks(PAGE, "python")[0]
+[OUTPUT] = code_blocks(PAGE, "console")
+
+
+@pytest.mark.slow
+def test_views_after_split_and_heal(host):
+    initial, isolated, healed = OUTPUT.splitlines(keepends=True)
+    with serve(host) as cluster, python(host, "-c", PROGRAM) as program:
+        expect(program, initial)
+        print("split 1:1", file=cluster.stdin, flush=True)
+        expect(program, isolated)
+        print("heal", file=cluster.stdin, flush=True)
+        expect(program, healed)
