@@ -58,7 +58,7 @@ MAKEFLAGS += --jobs=3
 # Otherwise, every process that a test starts would recompile every module.
 unexport PYTHONDONTWRITEBYTECODE
 
-PYTEST := tools/with-namespaces $(BIN)/python -m pytest --numprocesses $(WORKERS) --dist worksteal
+PYTEST := tools/with-namespaces $(BIN)/python -m pytest --strict-config --numprocesses $(WORKERS) --dist worksteal
 ifdef MINIMAL_PYTHON
 PYTEST := PYTHONPATH="$$PWD/tools/minimal-python" $(PYTEST)
 endif
