@@ -13,4 +13,5 @@ PAGES = [
     *(page for page in _GUIDES if page.name not in _TESTED_ELSEWHERE),
     DOCS / "operations" / "lease.md",
     DOCS / "reference" / "c-api.md",
+    DOCS / "reference" / "api" / "wire.md",
 ]
