@@ -9,13 +9,13 @@ import types
 from pathlib import Path
 
 import pytest
-from hypothesis import seed
+from hypothesis import Phase, seed, settings
 
 from fuzz import planted
 from harness.host import ROOT
 from harness.markdown import code_blocks
 from votequorum_ipc.fuzzing import ProgramFailed
-from votequorum_ipc.strategies import cases
+from votequorum_ipc.strategies import cases, fuzz_settings
 
 SERVER_PAGE = (ROOT / "docs" / "testing" / "fuzz-a-server.md").read_text()
 SERVICE_PAGE = (ROOT / "docs" / "testing" / "fuzz-a-service.md").read_text()
@@ -42,16 +42,62 @@ def without_symbols(monkeypatch):
     monkeypatch.setenv("ASAN_OPTIONS", "symbolize=0")  # Symbolizing takes most of the time.
 
 
-def test_documented_server_bug_is_reproduced(c_server):
-    recipe = load_recipe(c_server, "integer-overflow")
-    with pytest.raises(ProgramFailed):
-        recipe["test_server"].hypothesis.inner_test(counterexample(SERVER_PAGE))
+def run_command(program):
+    """Run the server guide's command for a program."""
+    subprocess.run(re.search(rf"^\$ ({program} .*)", SERVER_PAGE, re.MULTILINE)[1].split(), check=True)
+
+
+@pytest.fixture
+def server_guide(c_server, host, tmp_path, monkeypatch):
+    """Build the server in the current directory as its guide says, and return the globals of the tests."""
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "fuzz").symlink_to(ROOT / "fuzz")
+    run_command("cp")
+    run_command("gcc")
+    names = {"UNSHRUNK": settings(fuzz_settings, phases=[Phase.generate], database=None)}
+    for program in code_blocks(SERVER_PAGE, "python"):
+        exec(program.replace("@fuzz_settings", "@UNSHRUNK"), names)
+    with host.namespace():
+        yield names
+
+
+def test_documented_server_bug_is_reproduced(server_guide):
+    with pytest.raises(ProgramFailed) as failure:
+        server_guide["test_server"].hypothesis.inner_test(counterexample(SERVER_PAGE))
+    assert f"ProgramFailed: {failure.value}\n" in SERVER_PAGE
+    assert re.search(r"runtime error: .*", SERVER_PAGE)[0] in failure.value.__notes__[0]
+
+
+@pytest.mark.extended
+def test_documented_server_bug_is_found(server_guide):
+    with pytest.raises(ProgramFailed) as failure:
+        seed(0)(server_guide["test_server"])()
+    assert "signed integer overflow" in failure.value.__notes__[0]
+
+
+@pytest.mark.slow
+def test_fixed_server_passes(server_guide):
+    fix = re.search(r"In line (\d+) of `(.*?)`, replace `(.*?)` with `(.*?)`", SERVER_PAGE)
+    number, name, old, new = fix.groups()
+    lines = Path(name).read_text().splitlines(keepends=True)
+    index = int(number) - 1
+    lines[index] = lines[index].replace(old, new)
+    Path(name).write_text("".join(lines))
+    run_command("gcc")
+    server_guide["test_server"].hypothesis.inner_test(counterexample(SERVER_PAGE))
+
+
+def test_example_server_differs_from_corosync(server_guide):
+    shown = dict(vars(cases))
+    exec(block(SERVER_PAGE, "calls = ("), shown)
+    getinfo = cases.Call(0, "votequorum", "getinfo", {"nodeid": 1})
+    for calls in [(getinfo,), shown["calls"]]:
+        with pytest.raises(AssertionError):
+            server_guide["test_same_results_as_corosync"].hypothesis.inner_test(calls)
 
 
 def test_kept_counterexample_fails(c_server, host, tmp_path, monkeypatch):
-    wrapper = tmp_path / "server"
-    wrapper.write_text(f'#!/bin/sh\nexec {c_server} "$1" shm integer-overflow\n')
-    wrapper.chmod(0o755)
+    (tmp_path / "server").symlink_to(c_server)
     monkeypatch.chdir(tmp_path)
     names = {}
     exec(block((ROOT / "docs" / "testing" / "counterexamples.md").read_text(), "def test_server"), names)
