@@ -111,7 +111,8 @@ class Cpg(Handle[CpgEvent]):
     """A connection to the local daemon's cpg service.
 
     Any number of tasks may use a handle concurrently, and a cancelled call leaves it usable. While the daemon
-    is busy or the cluster is synchronizing, calls keep retrying until they succeed or are cancelled. Besides
+    is busy or the cluster is synchronizing, `join`, `leave` and `mcast` keep retrying until they succeed or
+    are cancelled. Queries can raise `TryAgain`, including the `local_get` with which `join` starts. Besides
     the errors listed for each method, any call can raise `Library` if the connection is lost, `BadHandle` if
     the handle has been finalized, and `MessageError` if a response is malformed.
 
