@@ -253,6 +253,16 @@ def test_pytest_examples_pass(tmp_path: Path, page: str, program: slice) -> None
     assert "1 passed" in stdout, stdout
 
 
+@pytest.mark.extended
+@pytest.mark.parametrize(("decision", "result"), [("2 in view.members", "1 passed"), ("True", "1 failed")])
+def test_device_test_with_slow_callback(tmp_path: Path, decision: str, result: str) -> None:
+    """A reader's callback takes time, and may prefer either node, but must be exclusive."""
+    program = code_blocks((LIBRARY / "write-a-device.md").read_text(), "python")[1]
+    callback = f"async def vote(view):\n    await trio.sleep(0.5)\n    return {decision}\n"
+    stdout = run_pytest(program + callback, tmp_path)
+    assert result in stdout, stdout
+
+
 def test_leader_election_example(served: Served) -> None:
     program = "import os; print(os.getpid())\n" + block("groups")
     with running(served.host, program) as second:
