@@ -82,7 +82,9 @@ def test_readme_example_runs_in_checkout(checkout: Path, tmp_path: Path) -> None
     installed = run(checkout, sys.executable, "-m", "pip", f"--python={python}", *arguments, *offline)
     assert installed.returncode == 0, installed.stdout
 
-    done = run(checkout, python, "-P", "-m", *shlex.split(test), "--hypothesis-seed=0")
+    # If CI is set, hypothesis selects a profile that rejects a seed.
+    seeded = ["--hypothesis-profile=default", "--hypothesis-seed=0"]
+    done = run(checkout, python, "-P", "-m", *shlex.split(test), *seeded)
     assert done.returncode == pytest.ExitCode.TESTS_FAILED, done.stdout
     assert "response=Frame(" in done.stdout
 
