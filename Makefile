@@ -65,13 +65,13 @@ endif
 
 QUICK_TESTS := tests/wire tests/ring tests/ipc tests/blocking tests/test_votequorum.py tests/test_quorum.py \
 	tests/test_cmap.py tests/test_cfg.py tests/test_cpg.py tests/test_handle.py tests/test_errors.py \
-	tests/test_retry.py tests/test_types.py tests/test_version_guards.py tests/node/test_watch_backends.py
+	tests/test_retry.py tests/types/test_types.py tests/test_probe_guards.py tests/node/test_watch_backends.py
 QUICK_MARKERS ?= not corosync and not slow
 
 # These use most of each dependency in the least time.
 LOWEST_TESTS := tests/against_corosync/test_c_headers.py tests/ipc/test_connection.py tests/ring/test_buffer.py \
 	tests/ipc/test_waiting.py tests/cli/test_app.py tests/cli/serve/test_console.py tests/daemon/test_server.py \
-	tests/test_retry.py tests/test_types.py
+	tests/test_retry.py tests/types/test_types.py
 
 .PHONY: help demo test test-all test-extended test-thorough tests quick lint format generate docs clean \
 	coverage bench pages man pictures lowest model-check soak system-calls staleness campaigns planted-bugs \

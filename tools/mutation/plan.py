@@ -34,7 +34,7 @@ _EXTRA_TESTS: Final[Mapping[str, tuple[str, ...]]] = {
     "node/watch.py": (),
     "node/sharing.py": ("tests/node/test_watch_shared.py",),
     "ipc/exchange.py": ("tests/ipc/test_requests.py", "tests/ipc/test_connection.py"),
-    "ipc/waiting.py": ("tests/ipc", "tests/test_handle.py", "tests/test_teardown.py"),
+    "ipc/waiting.py": ("tests/ipc", "tests/test_handle.py", "tests/test_handle_teardown.py"),
     "cluster/votes.py": _MODEL,
     "cluster/node.py": _MODEL,
     "cluster/multicasts.py": _MODEL,

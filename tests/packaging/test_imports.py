@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+import tests
 import votequorum_ipc
 from votequorum_ipc import Cfg, Cmap, Cpg, Quorum, Votequorum, types
 
@@ -92,7 +93,7 @@ def test_import_avoids_costly_modules():
 def test_test_modules_do_not_import_each_other():
     """Shared code belongs in a support module, so that a test module can be moved or deleted."""
     statement = re.compile(r"^ *(?:from|import) [\w. ]*\btest_.*", re.MULTILINE)
-    paths = [*Path(__file__).parent.rglob("*.py")]
+    paths = [*(tests.ROOT / "tests").rglob("*.py")]
     assert [line for path in paths for line in statement.findall(path.read_text())] == []
 
 
