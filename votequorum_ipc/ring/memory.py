@@ -27,6 +27,7 @@ from ..errors import MessageError, error_from_errno
 from .files import create_shared_file, open_shared_file
 
 WORD: Final = 4
+_MIN_PAGE_SIZE: Final = 4096
 _UINT32: Final = struct.Struct("=I")
 
 
@@ -46,7 +47,7 @@ class Memory(Protocol):
     content: Any
     """The contents of the file, as bytes. Reading a slice returns a copy."""
     min_length: int
-    """The minimum size, in bytes, that the file must have for the whole mapping to stay valid."""
+    """The size, in bytes, below which the file counts as truncated. At this size, the mapping is valid."""
     length: Callable[[], int]
     """A function that returns the current file size."""
 
@@ -180,9 +181,10 @@ def _address(mapping: mmap.mmap) -> int:
 
 
 def _min_length(size: int) -> int:
-    # The file only has to reach into the last page of the mapping. We can't require the full size, because
-    # libqb's client truncates the header file to 8248 bytes if the ring has no user data.
-    return (size - 1) // mmap.PAGESIZE * mmap.PAGESIZE + 1
+    # We can't require the full size, because libqb's client truncates the header file to 8248 bytes if the
+    # ring has no user data. To avoid SIGBUS, the file only has to reach into the last page of the mapping.
+    # We don't use this machine's page size, because a file that fits into one page could shrink to one byte.
+    return (size - 1) // _MIN_PAGE_SIZE * _MIN_PAGE_SIZE + 1
 
 
 def _truncated(length: int) -> MessageError:
