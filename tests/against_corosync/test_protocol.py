@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import ctypes
+import mmap
 import select
 import socket
 import struct
@@ -119,7 +120,7 @@ def test_requested_max_msg_size_is_granted(shm_daemon: Daemon, asked: int) -> No
     connection, response = handshake(shm_daemon, CONNECTION_REQUEST.encode(max_msg_size=asked))
     with connection:
         assert (response.error, response.max_msg_size) == (0, asked)
-        margin, page = int(CHUNK_HEADER.sizeof()) + 4 + 1, 4096
+        margin, page = int(CHUNK_HEADER.sizeof()) + 4 + 1, mmap.PAGESIZE
         expected = -(-(asked + margin) // page) * page
         assert Path(f"{response.request}-data").stat().st_size == expected
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import mmap
 import os
 import socket
 import struct
@@ -389,8 +390,9 @@ async def test_connection_files_match_libqb(echo: Echo, transport: TransportName
         assert all(path.stat().st_mode & 0o7777 == 0o600 for path in directory.iterdir())
     if transport == "shm":
         ways = ("request", "response", "event")
+        data_size = max(12288, mmap.PAGESIZE)
         assert sizes == {f"qb-{way}-echo-header": 8252 for way in ways} | {
-            f"qb-{way}-echo-data": 12288 for way in ways
+            f"qb-{way}-echo-data": data_size for way in ways
         }
     else:
         assert sizes == {"qb-control-echo": 24}

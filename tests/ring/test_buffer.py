@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import mmap
 import os
 import random
 import shutil
@@ -23,6 +24,8 @@ from votequorum_ipc.wire.parts import offset_of
 from votequorum_ipc.wire.setup import CHUNK_COMMITTED, CHUNK_HEADER, RING_HEADER
 
 MESSAGE_SIZE = 8192
+WORDS = ring_words(MESSAGE_SIZE)
+"""The size of the rings in these tests, which depends on the machine's page size."""
 
 
 @pytest.fixture
@@ -90,16 +93,18 @@ def test_batch_is_written_until_ring_is_full(
     """The messages become visible only after `publish`, and are read one at a time."""
     writer, reader = ends
     messages = [os.urandom(size) for size in (0, 1, 2, 3, 4, 4000, 4093)]
-    for _ in range(5):  # enough to wrap around
-        assert writer.put([*messages, bytes(MESSAGE_SIZE)]) == len(messages)
+    only_fits_alone = bytes(WORDS * 4 - 4096)
+    for _ in range(20):  # enough to wrap around
+        assert writer.put([*messages, only_fits_alone]) == len(messages)
         assert reader.read() is None
         writer.publish(len(messages))
         assert [reader.read() for _ in messages] == messages
 
 
-def test_ring_size_matches_libqb() -> None:
-    assert ring_words(8192) == 3072
-    assert ring_words(1 << 20) * 4 == (1 << 20) + 4096
+@pytest.mark.parametrize(("page_size", "words"), [(4 << 10, 3072), (16 << 10, 4096), (64 << 10, 16384)])
+def test_ring_size_matches_libqb(page_size: int, words: int) -> None:
+    assert ring_words(8192, page_size) == words
+    assert ring_words(1 << 20, page_size) * 4 == (1 << 20) + page_size
 
 
 def test_refcount_includes_reader_and_writer(stem: str) -> None:
@@ -124,7 +129,7 @@ def test_close_and_unlink_are_idempotent(stem: str) -> None:
 
 
 @pytest.mark.parametrize("field", ["write_pt", "read_pt"])
-@pytest.mark.parametrize("value", [3072, 0xFFFFFFFF])
+@pytest.mark.parametrize("value", [WORDS, 0xFFFFFFFF])
 def test_out_of_range_pointer_raises(ends: tuple[Ring, Ring], stem: str, field: str, value: int) -> None:
     writer, reader = ends
     assert writer.write(b"message")
@@ -246,15 +251,16 @@ def test_truncation_raises_without_sigbus(stem: str, part: str, steps: list[str]
 
 def test_opening_buffer_of_wrong_size_raises(stem: str) -> None:
     ring = Ring.create(stem, MESSAGE_SIZE)
-    with pytest.raises(MessageError, match="word_size: expected 263168, got 3072"):
+    with pytest.raises(MessageError, match=f"word_size: expected {ring_words(1 << 20)}, got {WORDS}"):
         Ring.open(stem, 1 << 20)
     poke(stem, "word_size", 1024)
-    with pytest.raises(MessageError, match=r"word_size: expected 3072, got 1024"):
+    with pytest.raises(MessageError, match=f"word_size: expected {WORDS}, got 1024"):
         Ring.open(stem, MESSAGE_SIZE)
     ring.close()
     ring.unlink()
 
 
+@pytest.mark.skipif(mmap.PAGESIZE > 16 << 10, reason="libqb's forced alignment is less than a page")
 def test_open_accepts_ring_buffer_with_extra_pages(stem: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """libqb may round the size of a ring up to more than one page."""
     monkeypatch.setattr(buffer, "ring_words", functools.partial(ring_words, alignment=16 << 10))

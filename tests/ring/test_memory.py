@@ -97,7 +97,7 @@ def test_connect_fails_while_shm_is_full(start_daemon: StartDaemon, transport: s
     """The client leaks nothing, and can connect once space is available again."""
     # The daemon's host gets a separate /dev/shm before the daemon maps anything important there.
     daemon = start_daemon(Config(transport=transport))  # type: ignore[arg-type]
-    daemon.run(["mount", "-t", "tmpfs", "-o", "size=256k", "tmpfs", "/dev/shm"], check=True)
+    daemon.run(["mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", "/dev/shm"], check=True)
     daemon.run(["sh", "-c", "cat /dev/zero > /dev/shm/filler; true"])
     refused = connect_output(daemon)
     assert refused.startswith(("NO_SPACE nothing left", "LIBRARY nothing left", "NO_MEMORY nothing left")), (

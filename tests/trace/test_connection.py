@@ -14,6 +14,7 @@ import pytest
 
 from votequorum_ipc.cli.trace.report import TraceLines, TraceObjects, TraceSummary
 from votequorum_ipc.errors import MessageError
+from votequorum_ipc.ring.buffer import chunk_words
 from votequorum_ipc.trace.connection import WatchedConnection
 from votequorum_ipc.trace.messages import Client, Program, SeenCall, SeenEvent
 from votequorum_ipc.trace.ring import WatchedRing, _parse_chunks
@@ -67,9 +68,11 @@ def test_stalled_call_is_reported_once(fake):
     assert (pairs([call]), call.seconds) == ([(7, 7)], 3)
 
 
-@pytest.mark.parametrize("count", [100, 1000])
-def test_calls_lost_to_buffer_overrun_are_reported(fake, count):
+@pytest.mark.parametrize("layout", [GETINFO_RESPONSE, GETINFO], ids=["response ring", "both rings"])
+def test_calls_lost_to_buffer_overrun_are_reported(fake, layout):
     """The remaining calls are still paired with the right responses."""
+    capacity = fake.requests.words // chunk_words(layout.fixed_size)
+    count = capacity * 5 // 2
     connection = watched(fake)
     for nodeid in range(count):
         fake.call(nodeid)
