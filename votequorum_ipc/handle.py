@@ -221,7 +221,7 @@ class Handle(Generic[EventT]):
         open and keeps its unread events, and the iterator can still be used.
 
         The handle only receives events while a task is waiting on it, either for an event or for a response.
-        At other times the daemon holds the events, first in a 12 KiB ring and then in its own memory.
+        At other times the daemon holds the events, first in a ring buffer and then in its own memory.
 
         Raises:
             Library: The connection to the daemon was lost. All earlier events are delivered first.

@@ -111,7 +111,7 @@ class Handle(Generic[EventT]):
         """Return an endless iterator over the events, in order. `for event in handle` is equivalent.
 
         If several threads iterate, each event goes to only one of them. The handle only receives events while
-        one of its methods is running. The rest of the time, the daemon queues them, first in a 12 KiB ring
+        one of its methods is running. The rest of the time, the daemon queues them, first in a ring buffer
         and then in its own memory.
 
         The iterator works with `contextlib.closing`. Its `close` method has no effect: the handle stays open
