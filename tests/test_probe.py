@@ -102,8 +102,9 @@ with simulated_cluster_in_thread(nodes=3) as cluster:
 
 def test_cluster_status_works_with_small_dev_shm(host):
     """The check needs no more shared memory than `cluster_status` itself."""
-    # This is enough for connections to quorum and votequorum, but not for a full-size one to cmap.
-    script = 'mount -t tmpfs -o size=300k tmpfs /dev/shm && exec "$@"'
+    # 75 pages of 4 KiB are enough for connections to quorum and votequorum, but not for a full-size one to
+    # cmap. With larger pages, every connection needs more memory.
+    script = 'mount -t tmpfs -o nr_blocks=75 tmpfs /dev/shm && exec "$@"'
     done = host.run(["sh", "-c", script, "sh", sys.executable, "-c", SMALL_SHARED_MEMORY])
     assert done.stdout == "True\n", done.stderr
 
