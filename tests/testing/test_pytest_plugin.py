@@ -11,8 +11,7 @@ from pathlib import Path
 import pytest
 
 from harness.markdown import code_blocks
-
-ROOT = Path(__file__).parents[1]
+from tests import ROOT
 
 PLUGIN = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["entry-points"]["pytest11"]
 
