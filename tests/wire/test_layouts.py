@@ -267,6 +267,10 @@ def test_encode_rejects_one_item_too_many(layout: Layout, name: str) -> None:
 @every_counted_field
 def test_huge_count_does_not_allocate(layout: Layout, name: str) -> None:
     message = oversized_message(layout, name, 200_000)
+    # The first decode of a layout builds its parser, which must not count. A smaller count keeps a cache or
+    # a reused buffer from hiding an allocation.
+    with pytest.raises(MessageError):
+        layout.decode(oversized_message(layout, name, 1))
     tracemalloc.start()
     try:
         with pytest.raises(MessageError):
