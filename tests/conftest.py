@@ -7,6 +7,11 @@ Use these unless the test is about corosync itself. Default addresses reach the 
   any_many_votes_daemon       as `any_daemon`, on a node with `MANY_VOTES` votes: to change expected votes
   every_daemon                the simulator and corosync, both with each transport: to test the transports
 
+These are simulated clusters, for this test alone. Clients need `address=cluster.address(node)`:
+
+  cluster                     three nodes with a vote each, in the test's trio loop
+  pair                        two nodes and a quorum device with one vote, in the test's trio loop
+
 These need a real corosync, and give the test the marker `corosync`:
 
   shm_daemon, socket_daemon   a one-node corosync, shared between tests, in its configured state; the test
@@ -35,10 +40,11 @@ import contextlib
 import gc
 import math
 import os
+import secrets
 import shutil
 import signal
 import tempfile
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Generator, Iterator, Sequence
 from pathlib import Path
 from typing import Literal
 
@@ -47,7 +53,8 @@ from hypothesis import settings
 
 from harness import installation, requirements, valgrind
 from harness.backends import BlockingClock
-from harness.cluster import Cluster, cluster
+from harness.cluster import Cluster
+from harness.cluster import cluster as real_cluster
 from harness.config import MANY_VOTES, Config
 from harness.daemon import Daemon, one_node
 from harness.host import Host
@@ -56,6 +63,9 @@ from harness.simulator import SimulatedDaemon, SimulatorPool
 from harness.skipping import require_real_root, skip_unavailable, write_summary
 from harness.switch import SwitchError
 from harness.waiting import DEADLINE
+from votequorum_ipc.daemon.server import TRANSPORTS
+from votequorum_ipc.testing import DeviceConfig, SimulatedCluster, simulated_cluster
+from votequorum_ipc.types import TransportName
 
 StartDaemon = Callable[[Config], Daemon]
 StartCluster = Callable[[Config], Cluster]
@@ -287,6 +297,40 @@ def every_daemon(request: pytest.FixtureRequest) -> Iterator[AnyDaemon]:
     yield from _requested_daemon(request)
 
 
+@pytest.fixture(params=TRANSPORTS)
+def transport(request: pytest.FixtureRequest) -> TransportName:
+    """The name of each IPC transport in turn."""
+    return request.param
+
+
+@pytest.fixture
+def cluster_transport(request: pytest.FixtureRequest) -> TransportName:
+    """The transport of `cluster` and `pair`: shm, unless the test also uses the `transport` fixture."""
+    if "transport" in request.fixturenames:
+        return request.getfixturevalue("transport")
+    return "shm"
+
+
+@pytest.fixture
+async def cluster(cluster_transport: TransportName) -> AsyncIterator[SimulatedCluster]:
+    """Three simulated nodes with a vote each."""
+    async with simulated_cluster(3, transport=cluster_transport) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+async def pair(cluster_transport: TransportName) -> AsyncIterator[SimulatedCluster]:
+    """Two simulated nodes, whose configuration allows a quorum device with one vote."""
+    async with simulated_cluster(2, transport=cluster_transport, device=DeviceConfig(votes=1)) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def unused_address() -> str:
+    """An address without a server. If a check that should reject a call breaks, no daemon gets the call."""
+    return f"@unused-{secrets.token_hex(8)}-{{service}}"
+
+
 @pytest.fixture
 def start_daemon(real_corosync: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[StartDaemon]:
     """A function that starts a one-node daemon and waits until it is ready. It is stopped after the test."""
@@ -321,7 +365,7 @@ def start_cluster(real_corosync: None, tmp_path_factory: pytest.TempPathFactory)
     with contextlib.ExitStack() as clusters:
 
         def start(config: Config) -> Cluster:
-            whole = cluster(config, tmp_path_factory.mktemp("cluster"))
+            whole = real_cluster(config, tmp_path_factory.mktemp("cluster"))
             return _unless_unbuildable(lambda: clusters.enter_context(whole))
 
         yield start

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import pytest
 import trio
 from trio._core._run import SystemClock
 
@@ -18,6 +19,9 @@ from harness.cref import CS_OK
 from harness.waiting import DEADLINE, DeadlineError, eventually_async
 from votequorum_ipc import Cmap, CsError, NodeInfo, Quorum, Votequorum
 from votequorum_ipc._runtime.backend import move_on_after, sleep
+
+both_transports = pytest.mark.usefixtures("transport")
+"""Run a test once for each transport. The `cluster` and `pair` fixtures then use that transport."""
 
 
 @dataclass(frozen=True)

@@ -1,4 +1,4 @@
-"""Tests for cfg against a real daemon, compared with corosync-cfgtool: links, reloads, shutdowns and kills.
+"""Tests for `Cfg`: each call against the simulator, then a real daemon compared with corosync-cfgtool.
 
 Tests that start a daemon only run under trio. Each takes a second, and cfg calls wait in the same way as the
 calls of other services.
@@ -6,45 +6,346 @@ calls of other services.
 
 from __future__ import annotations
 
+import os
 import re
 from dataclasses import dataclass, replace
+from ipaddress import IPv4Address, IPv6Address
 
 import pytest
 import trio
 
 from harness import installation
-from harness.backends import all_backends
+from harness.backends import all_backends, settled
 from harness.config import Config, Node
 from harness.daemon import Daemon
 from harness.waiting import DEADLINE, eventually_async
 from tests.conftest import AnyDaemon, StartCluster, StartDaemon
+from tests.daemon.routes import record_requests, respond_with
+from tests.support import both_transports
 from votequorum_ipc import (
     Access,
     Busy,
     Cmap,
     CsErrorCode,
+    DispatchFlags,
     Exist,
     FailedOperation,
     InvalidParam,
     Library,
+    NodeState,
     NotExist,
     NotSupported,
+    Security,
+    TrackFlags,
     TryAgain,
+    ValueType,
 )
 from votequorum_ipc.cfg import Cfg
-from votequorum_ipc.daemon.service import Route, status
+from votequorum_ipc.daemon.node.keys import Key
+from votequorum_ipc.daemon.service import REFUSED, Route, status
 from votequorum_ipc.daemon.services.cfg import CfgService
-from votequorum_ipc.testing import simulated_cluster
-from votequorum_ipc.types import ShutdownFlags, ShutdownNotification
+from votequorum_ipc.testing import ClusterConfig, NodeConfig, simulated_cluster
+from votequorum_ipc.types import LinkStatus, NodeStatus, RingStatus, ShutdownFlags, ShutdownNotification
 from votequorum_ipc.wire import cfg as wire
+
+
+@pytest.fixture
+async def cfg(cluster):
+    """A handle on node 2 of three."""
+    async with Cfg.initialize(address=cluster.address(2)) as cfg:
+        yield cfg
+
+
+@pytest.fixture
+async def tracker(cluster):
+    """Another handle on node 2, which tracks shutdowns."""
+    async with Cfg.initialize(address=cluster.address(2)) as tracker:
+        await tracker.trackstart()
+        yield tracker
+
+
+@pytest.fixture
+async def two_links():
+    """Nodes 1 and 2, with an IPv4 link and an IPv6 link."""
+    nodes = (
+        NodeConfig(1, addresses=("192.0.2.1", "2001:db8::1")),
+        NodeConfig(2, addresses=("192.0.2.2", "2001:db8::2")),
+    )
+    async with simulated_cluster(config=ClusterConfig(nodes)) as cluster:
+        yield cluster
+
+
+async def members(cluster):
+    """Return the ids of the nodes that node 1 has as members."""
+    vq = await cluster.connect(1)
+    return [info.node_id for info in await vq.getinfo_all([1, 2, 3]) if info.node_state is NodeState.MEMBER]
+
+
+# --- connecting ---
+
+
+async def test_server_uids_rejects_other_user(cluster):
+    with pytest.raises(Security, match="not in server_uids"):
+        await Cfg.initialize(address=cluster.address(2), server_uids=[os.geteuid() + 1])
+
+
+async def test_shutdown_callback(cluster, cfg):
+    async def refuse(event):
+        events.append(event)
+        await tracker.replyto_shutdown(False)
+
+    events = []
+    with trio.fail_after(DEADLINE):
+        async with Cfg.initialize(shutdown_callback=refuse, address=cluster.address(2)) as tracker:
+            await tracker.trackstart()
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(tracker.dispatch, DispatchFlags.ONE)
+                with pytest.raises(Busy):
+                    await cfg.try_shutdown()
+    assert events == [ShutdownNotification(ShutdownFlags.REQUEST, timed_out=False)]
+
+
+# --- nodes and links ---
+
+
+@both_transports
+async def test_cfg_returns_node_id_and_addresses(cluster):
+    async with Cfg.initialize(address=cluster.address(2)) as cfg:
+        assert await cfg.local_get() == 2
+        assert await cfg.get_node_addrs(3) == [IPv4Address("127.0.0.3")]
+        assert await cfg.get_node_addrs(0) == [IPv4Address("127.0.0.2")]
+        with pytest.raises(NotExist):
+            await cfg.get_node_addrs(9)
+
+
+async def test_get_node_addrs_returns_each_link(two_links):
+    async with Cfg.initialize(address=two_links.address(1)) as cfg:
+        assert await cfg.get_node_addrs(2) == [IPv4Address("192.0.2.2"), IPv6Address("2001:db8::2")]
+
+
+async def test_node_status_get_describes_links(two_links):
+    two_links.link(1, 2, 0, mtu=1200)
+    two_links.link(1, 2, 1, connected=False)
+    async with Cfg.initialize(address=two_links.address(1)) as cfg:
+        node = await cfg.node_status_get(2)
+    assert (node.version, node.nodeid, node.reachable) == (1, 2, True)
+    working, broken, *unused = node.link_status
+    assert working == LinkStatus(
+        enabled=True,
+        connected=True,
+        dynconnected=False,
+        mtu=1200,
+        src_ipaddr="192.0.2.1",
+        dst_ipaddr="192.0.2.2",
+    )
+    assert (broken.enabled, broken.connected, broken.dst_ipaddr) == (True, False, "2001:db8::2")
+    assert unused == [LinkStatus(False, False, False, 0, "", "")] * 6
+
+
+async def test_node_status_get_of_dead_node(cluster, cfg):
+    cluster.kill(3)
+    assert (await cfg.node_status_get(3)).reachable is False
+
+
+async def test_node_status_get_rejects_unknown_version(cfg):
+    with pytest.raises(NotSupported, match="does not support node status version 2"):
+        await cfg.node_status_get(3, version=2)
+
+
+@pytest.mark.parametrize(("remote", "external"), [(True, False), (False, True)])
+async def test_node_status_get_keeps_fields_apart(cfg, monkeypatch, remote, external):
+    """The simulator always reports zero in most of these fields."""
+    link = {
+        "enabled": False,
+        "connected": False,
+        "dynconnected": True,
+        "mtu": 0,
+        "src_ipaddr": "",
+        "dst_ipaddr": "",
+    }
+    node = {"version": 1, "nodeid": 3, "reachable": False, "remote": remote, "external": external}
+    versions = {"onwire_min": 4, "onwire_max": 6, "onwire_ver": 5}
+    link_status = wire.LINK_STATUS.build(link) * wire.MAX_LINKS
+    response = wire.NODESTATUSGET_RESPONSE.encode(**node, **versions, link_status=link_status)
+    respond_with(monkeypatch, CfgService, wire.NODESTATUSGET, response)
+    links = (LinkStatus(**link),) * wire.MAX_LINKS
+    assert await cfg.node_status_get(3) == NodeStatus(**node, **versions, link_status=links)
+
+
+async def test_node_status_get_all_returns_errors_in_place(cfg):
+    third, unknown, first = await cfg.node_status_get_all([3, 9, 1])
+    assert (third, first) == (await cfg.node_status_get(3), await cfg.node_status_get(1))
+    assert isinstance(unknown, FailedOperation)
+
+
+async def test_ring_status_get(two_links):
+    two_links.link(1, 2, 1, connected=False)
+    async with Cfg.initialize(address=two_links.address(2)) as cfg:
+        assert await cfg.ring_status_get() == [
+            RingStatus(interface_name="0 192.0.2.2", status="3n"),
+            RingStatus(interface_name="1 2001:db8::2", status="1n"),
+        ]
+
+
+@pytest.mark.parametrize("totem_transport", ["udp", "udpu"])
+async def test_ring_status_get_refuses_two_udp_addresses(two_links, totem_transport):
+    two_links._node(2).icmap.put("totem.transport", Key.of(ValueType.STRING, totem_transport))
+    async with Cfg.initialize(address=two_links.address(2)) as cfg:
+        with pytest.raises(NotSupported, match="would crash corosync"):
+            await cfg.ring_status_get()
+
+
+async def test_ring_status_get_accepts_one_udp_address(cluster):
+    cluster._node(2).icmap.put("totem.transport", Key.of(ValueType.STRING, "udpu"))
+    async with Cfg.initialize(address=cluster.address(2)) as cfg:
+        assert [ring.interface_name for ring in await cfg.ring_status_get()] == ["0 127.0.0.2"]
+
+
+async def test_ring_reenable_is_not_supported(cfg):
+    with pytest.raises(NotSupported, match="not supported by corosync 3"):
+        await cfg.ring_reenable()
+
+
+@pytest.mark.parametrize("reason", ["for a test, ä", "x" * 255], ids=["short", "longest"])
+async def test_kill_node(cluster, cfg, monkeypatch, reason):
+    requests = record_requests(monkeypatch, CfgService, wire.KILLNODE)
+    await cfg.kill_node(3, reason)
+    assert await members(cluster) == [1, 2]
+    [request] = requests
+    assert (request.reason, request.reason_length) == (reason, len(reason.encode()))
+
+
+async def test_kill_node_rejects_long_reason(cfg):
+    with pytest.raises(InvalidParam, match="reason must be at most 255 bytes, got 256"):
+        await cfg.kill_node(3, "ä" * 128)
+
+
+# --- configuration and logs ---
+
+
+async def test_reload_config_applies_file(cluster, cfg):
+    cluster.write_config(replace(cluster.config, expected_votes=5))
+    await cfg.reload_config()
+    async with Cmap.initialize(address=cluster.address(2)) as cmap:
+        assert await cmap.get("quorum.expected_votes") == 5
+
+
+async def test_reload_config_reports_rejected_file(cfg, monkeypatch):
+    rejection = status(wire.RELOAD_CONFIG_RESPONSE, CsErrorCode.INVALID_PARAM)
+    respond_with(monkeypatch, CfgService, wire.RELOAD_CONFIG, rejection)
+    with pytest.raises(InvalidParam, match=r"rejected corosync\.conf; see its log"):
+        await cfg.reload_config()
+
+
+@pytest.mark.parametrize(
+    ("code", "error", "message"),
+    [
+        (CsErrorCode.INVALID_PARAM, InvalidParam, "was not reloaded: bad timer"),
+        (CsErrorCode.OK, FailedOperation, "only partly applied: bad timer"),
+    ],
+    ids=["rejected", "partly_applied"],
+)
+async def test_reload_config_reports_reason(cluster, cfg, monkeypatch, code, error, message):
+    """corosync 3.1.9 and later publish the reason in cmap."""
+    monkeypatch.setattr("votequorum_ipc.cfg._REASON_TIMEOUT", DEADLINE)
+    respond_with(monkeypatch, CfgService, wire.RELOAD_CONFIG, status(wire.RELOAD_CONFIG_RESPONSE, code))
+    async with Cmap.initialize(address=cluster.address(2)) as cmap:
+        await cmap.set("config.reload_error_message", "bad timer")
+    with pytest.raises(error, match=message):
+        await cfg.reload_config()
+
+
+async def test_reopen_log_files(cfg, monkeypatch):
+    requests = record_requests(monkeypatch, CfgService, wire.REOPEN_LOG_FILES)
+    await cfg.reopen_log_files()
+    assert len(requests) == 1
+
+
+# --- shutting down ---
+
+
+async def test_try_shutdown_stops_local_node(cluster, cfg):
+    await cfg.try_shutdown()
+    assert await members(cluster) == [1, 3]
+
+
+@pytest.mark.parametrize(
+    ("flags", "agree"),
+    [(ShutdownFlags.REQUEST, True), (ShutdownFlags.REGARDLESS, False)],
+    ids=["agreed", "regardless"],
+)
+async def test_shutdown_follows_reply(cluster, cfg, tracker, flags, agree):
+    with trio.fail_after(DEADLINE):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(cfg.try_shutdown, flags)
+            assert await tracker.next_event() == ShutdownNotification(flags, timed_out=False)
+            await tracker.replyto_shutdown(agree)
+    assert await members(cluster) == [1, 3]
+
+
+async def test_immediate_shutdown_needs_no_reply(cluster, cfg, tracker):
+    with trio.fail_after(DEADLINE):
+        await cfg.try_shutdown(ShutdownFlags.IMMEDIATE)
+    assert await members(cluster) == [1, 3]
+
+
+async def test_call_during_shutdown_gets_own_response(cfg, tracker):
+    """The daemon would respond to `local_get` before it responds to the earlier `try_shutdown`."""
+
+    async def try_shutdown():
+        with pytest.raises(Busy):
+            await cfg.try_shutdown()
+
+    async def local_get():
+        assert await cfg.local_get() == 2
+
+    with trio.fail_after(DEADLINE):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(try_shutdown)
+            await tracker.next_event()
+            nursery.start_soon(local_get)
+            await settled()
+            await tracker.replyto_shutdown(False)
+
+
+async def test_reply_without_shutdown_raises(tracker):
+    with pytest.raises(Access, match="no shutdown is in progress"):
+        await tracker.replyto_shutdown(True)
+
+
+async def test_trackstart_sends_flags(cfg, monkeypatch):
+    requests = record_requests(monkeypatch, CfgService, wire.TRACKSTART)
+    await cfg.trackstart()
+    await cfg.trackstart(TrackFlags.CURRENT)
+    assert [request.track_flags for request in requests] == [TrackFlags.CHANGES, TrackFlags.CURRENT]
+
+
+async def test_trackstop_gives_up_veto(cluster, cfg, tracker):
+    await tracker.trackstop()
+    with trio.fail_after(DEADLINE):
+        await cfg.try_shutdown()
+    assert await members(cluster) == [1, 3]
+
+
+async def test_trackstop_raises_daemon_error(cfg, monkeypatch):
+    respond_with(monkeypatch, CfgService, wire.TRACKSTOP, REFUSED)
+    with pytest.raises(InvalidParam, match=r"requires corosync 3\.1\.1"):
+        await cfg.trackstop()
+
+
+async def test_notification_reports_timeout(cfg, monkeypatch):
+    event = wire.TESTSHUTDOWN.encode(error=CsErrorCode.TIMEOUT, flags=ShutdownFlags.REGARDLESS)
+    respond_with(monkeypatch, CfgService, wire.TRACKSTART, wire.TRACKSTART_RESPONSE.encode(), events=[event])
+    await cfg.trackstart()
+    assert cfg.next_event_nowait() == ShutdownNotification(ShutdownFlags.REGARDLESS, timed_out=True)
+
+
+# --- more on links ---
 
 
 async def connected(node: Daemon) -> Cfg:
     with node.namespace():
         return await Cfg.initialize()
-
-
-# --- links ---
 
 
 @all_backends()
@@ -171,7 +472,7 @@ async def test_ring_status_request_that_would_crash_is_not_sent(start_daemon):
         assert await cfg.local_get() == unnamed.nodeid
 
 
-# --- configuration ---
+# --- more on reloads ---
 
 
 async def test_reload_error_does_not_include_a_stale_message(start_daemon, monkeypatch):
@@ -227,7 +528,7 @@ async def test_reloading_bad_config_raises_invalid_param(monkeypatch):
             await cfg.reload_config()
 
 
-# --- shutdown ---
+# --- more on shutdowns ---
 
 
 async def test_tracking_client_can_veto_shutdown(start_daemon: StartDaemon) -> None:

@@ -1,8 +1,9 @@
-"""Tests for `Cmap`. corosync's own clients read what we write, and we read what they write."""
+"""Tests for `Cmap`: each call against the simulator, then corner cases and corosync's own clients."""
 
 from __future__ import annotations
 
 import array
+import os
 import re
 from collections import UserString
 
@@ -15,13 +16,27 @@ from harness.cref import CMap
 from harness.daemon import Daemon
 from harness.waiting import DEADLINE
 from tests.conftest import AnyDaemon
-from tests.support import give_many_votes
-from votequorum_ipc import Access, InvalidParam, MessageError, NameTooLong, NotExist, NotSupported, Votequorum
+from tests.daemon.events import delivered
+from tests.daemon.routes import record_requests
+from tests.support import both_transports, give_many_votes
+from votequorum_ipc import (
+    Access,
+    DispatchFlags,
+    InvalidParam,
+    MessageError,
+    NameTooLong,
+    NotExist,
+    NotSupported,
+    Security,
+    Votequorum,
+)
 from votequorum_ipc import cmap as cmap_module
 from votequorum_ipc._runtime.backend import move_on_after, sleep
 from votequorum_ipc.cmap import Cmap, KeyChange, TrackType, TypedValue, Value
+from votequorum_ipc.daemon.services.cmap import CmapService
 from votequorum_ipc.testing import simulated_cluster
 from votequorum_ipc.types import ValueType
+from votequorum_ipc.wire import cmap as wire
 
 ALL = TrackType.ADD | TrackType.MODIFY | TrackType.DELETE
 
@@ -41,13 +56,221 @@ VALUES: list[tuple[ValueType, Value, str]] = [
 """A type, an extreme value, and corosync-cmapctl's name for the type."""
 
 
+@pytest.fixture
+async def cmap(cluster):
+    """A handle on node 2 of three."""
+    async with Cmap.initialize(address=cluster.address(2)) as cmap:
+        yield cmap
+
+
+@pytest.fixture
+async def stats(cluster):
+    """A handle for the statistics of node 2."""
+    async with Cmap.initialize(map="stats", address=cluster.address(2)) as stats:
+        yield stats
+
+
+# --- connecting ---
+
+
+async def test_map_selects_keys(cmap, stats):
+    assert await stats.keys("stats.srp.") != []
+    assert await stats.keys("totem.") == []
+    assert await cmap.keys("stats.srp.") == []
+
+
+async def test_unknown_map_is_rejected(unused_address):
+    with pytest.raises(InvalidParam, match="map must be 'cmap' or 'stats', got 'other'"):
+        await Cmap.initialize(map="other", address=unused_address)
+
+
+async def test_notify_callback(cluster):
+    events = []
+    async with Cmap.initialize(notify=events.append, address=cluster.address(2)) as cmap:
+        track = await cmap.track_add("example.key", TrackType.ADD)
+        await cmap.set("example.key", "new")
+        await cmap.dispatch(DispatchFlags.ALL)
+    assert events == [KeyChange(track, "example.key", TrackType.ADD, old=None, new="new")]
+
+
+async def test_server_uids_rejects_other_user(cluster):
+    with pytest.raises(Security, match="not in server_uids"):
+        await Cmap.initialize(address=cluster.address(2), server_uids=[os.geteuid() + 1])
+
+
+# --- reading ---
+
+
+async def test_get(cmap):
+    assert await cmap.get("totem.cluster_name") == "simulated"
+    with pytest.raises(NotExist, match=r"key 'example\.missing' does not exist"):
+        await cmap.get("example.missing")
+
+
+async def test_get_typed(cmap):
+    assert await cmap.get_typed("nodelist.node.2.nodeid") == TypedValue(ValueType.UINT32, 3)
+
+
+async def test_keys_with_prefix(cmap):
+    for key in ("example.a", "example.b", "examples.c"):
+        await cmap.set(key, "x")
+    assert await cmap.keys("example.") == ["example.a", "example.b"]
+    assert await cmap.keys("missing.") == []
+
+
+async def test_keys_without_prefix(cmap):
+    assert {"nodelist.local_node_pos", "quorum.provider", "totem.version"} <= set(await cmap.keys())
+
+
+async def test_items(cmap):
+    await cmap.set("example.a", "one")
+    await cmap.set("example.b", 2, ValueType.UINT8)
+    assert await cmap.items("example.") == {"example.a": "one", "example.b": 2}
+
+
+async def test_get_all(cmap):
+    values = await cmap.get_all(["totem.cluster_name", "example.missing", "nodelist.node.2.nodeid"])
+    assert values == {"totem.cluster_name": "simulated", "nodelist.node.2.nodeid": 3}
+    assert await cmap.get_all([]) == {}
+
+
+async def test_get_or_none(cmap):
+    await cmap.set("example.key", 0, ValueType.UINT8)
+    assert await cmap.get_or_none("example.key") == 0
+    assert await cmap.get_or_none("example.missing") is None
+
+
+# --- writing ---
+
+
+@pytest.mark.parametrize(("kind", "value"), [(kind, value) for kind, value, _ in VALUES], ids=str)
+async def test_set_with_type(cmap, kind, value):
+    await cmap.set("example.key", value, kind)
+    assert await cmap.get_typed("example.key") == TypedValue(kind, value)
+
+
+@pytest.mark.parametrize(("value", "kind"), [("text", ValueType.STRING), (b"\0\xff", ValueType.BINARY)])
+async def test_set_infers_type(cmap, value, kind):
+    await cmap.set("example.key", value)
+    assert await cmap.get_typed("example.key") == TypedValue(kind, value)
+
+
+async def test_set_requires_type_of_number(cmap):
+    with pytest.raises(InvalidParam, match="cannot infer the cmap type of the number 7"):
+        await cmap.set("example.key", 7)
+
+
+async def test_delete(cmap):
+    await cmap.set("example.a", "x")
+    await cmap.set("example.b", "x")
+    await cmap.delete("example.a")
+    assert await cmap.keys("example.") == ["example.b"]
+
+
+@pytest.mark.parametrize("step", [5, -7, 2**31 - 1, -(2**31)])
+async def test_adjust_int(cmap, step):
+    await cmap.set("example.key", 40, ValueType.INT64)
+    await cmap.adjust_int("example.key", step)
+    assert await cmap.get("example.key") == 40 + step
+
+
+async def test_inc(cmap):
+    await cmap.set("example.key", 40, ValueType.UINT8)
+    await cmap.inc("example.key")
+    assert await cmap.get("example.key") == 41
+
+
+async def test_dec(cmap):
+    await cmap.set("example.key", 40, ValueType.UINT8)
+    await cmap.dec("example.key")
+    assert await cmap.get("example.key") == 39
+
+
+# --- tracking ---
+
+
+async def test_track_add_reports_each_change(cmap):
+    track = await cmap.track_add("example.key", ALL)
+    await cmap.set("example.key", 7, ValueType.UINT8)
+    await cmap.set("example.key", "text")
+    await cmap.delete("example.key")
+    events = delivered(cmap)
+    assert events == [
+        KeyChange(track, "example.key", TrackType.ADD, old=None, new=7),
+        KeyChange(track, "example.key", TrackType.MODIFY, old=7, new="text"),
+        KeyChange(track, "example.key", TrackType.DELETE, old="text", new=None),
+    ]
+    assert [event.type for event in events] == [ValueType.UINT8, ValueType.STRING, ValueType.STRING]
+
+
+async def test_track_add_selects_changes(cmap):
+    await cmap.track_add("example.key", TrackType.DELETE)
+    await cmap.set("example.key", "x")
+    await cmap.delete("example.key")
+    assert [event.change for event in delivered(cmap)] == [TrackType.DELETE]
+
+
+@pytest.mark.parametrize(("prefix", "keys"), [("example.", ["example.a"]), ("", ["other.b", "example.a"])])
+async def test_track_add_with_prefix(cmap, prefix, keys):
+    await cmap.track_add(prefix, TrackType.ADD | TrackType.PREFIX)
+    await cmap.set("other.b", "x")
+    await cmap.set("example.a", "x")
+    assert [event.key for event in delivered(cmap)] == keys
+
+
+async def test_track_delete_removes_one_tracker(cmap):
+    kept = await cmap.track_add("example.key", ALL)
+    await cmap.keys()  # The daemon's handles now differ from the trackers' numbers.
+    removed = await cmap.track_add("example.key", ALL)
+    await cmap.track_delete(removed)
+    await cmap.set("example.key", "x")
+    assert [event.track for event in delivered(cmap)] == [kept]
+    assert kept != removed
+
+
+@both_transports
+async def test_cmap_keys_can_be_read_and_tracked(cluster):
+    async with Cmap.initialize(address=cluster.address(2)) as cmap:
+        assert await cmap.get("totem.cluster_name") == "simulated"
+        assert await cmap.get("nodelist.local_node_pos") == 1
+        assert await cmap.get("runtime.votequorum.this_node_id") == 2
+        assert await cmap.keys("nodelist.node.2.") == [
+            f"nodelist.node.2.{name}" for name in ("name", "nodeid", "ring0_addr")
+        ]
+        with pytest.raises(NotExist):
+            await cmap.get("no.such.key")
+        number = await cmap.track_add("runtime.members.", TrackType.MODIFY | TrackType.PREFIX)
+        cluster.kill(3)
+        key = "runtime.members.3.status"
+        assert delivered(cmap) == [KeyChange(number, key, TrackType.MODIFY, "joined", "left")]
+        await cmap.track_delete(number)
+        cluster.up(3)
+        assert delivered(cmap) == []
+
+
+async def test_changed_statistic_has_no_old_value(cluster, stats):
+    track = await stats.track_add("stats.srp.mcast_retx", TrackType.MODIFY)
+    cluster.set_statistic(2, "stats.srp.mcast_retx", 7)
+    assert delivered(stats) == [KeyChange(track, "stats.srp.mcast_retx", TrackType.MODIFY, old=None, new=7)]
+
+
+async def test_deleted_statistic_has_no_new_value(cluster, stats):
+    vq = await cluster.connect(2)
+    await stats.track_add("stats.ipcs.", TrackType.ADD | TrackType.DELETE | TrackType.PREFIX)
+    await vq.finalize()
+    with fail_after(DEADLINE):
+        event = await anext(stats.events())
+    assert (event.change, event.new) == (TrackType.DELETE, None)
+    assert event.old is not None
+
+
+# --- more on values ---
+
+
 def cmapctl_values(daemon: Daemon, *arguments: str) -> dict[str, tuple[str, str]]:
     """Each key that corosync-cmapctl prints, with its type and value."""
     printed = daemon.run(["corosync-cmapctl", *arguments], check=True).stdout
     return {key: (kind, value) for key, kind, value in re.findall(r"^(\S+) \((\w+)\) = (.*)$", printed, re.M)}
-
-
-# --- writing ---
 
 
 @pytest.mark.parametrize(("kind", "value", "letters"), VALUES, ids=lambda value: str(value))
@@ -230,7 +453,7 @@ async def test_key_may_be_userstring():
         await cmap.delete(key)
 
 
-# --- tracking ---
+# --- more on tracking ---
 
 
 @all_backends()
@@ -311,6 +534,13 @@ async def test_cancelled_tracker_deletion_can_be_retried(any_shm_daemon):
 
 
 # --- iteration ---
+
+
+async def test_keys_deletes_its_iterator(cmap, monkeypatch):
+    requests = record_requests(monkeypatch, CmapService, wire.ITER_FINALIZE)
+    await cmap.keys("totem.")
+    await cmap.get("totem.version")  # `keys` doesn't wait for the response to its last request.
+    assert len(requests) == 1
 
 
 async def test_listing_too_many_keys_raises(monkeypatch: pytest.MonkeyPatch) -> None:

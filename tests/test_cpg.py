@@ -18,6 +18,8 @@ from harness.daemon import Daemon
 from harness.waiting import DEADLINE, eventually
 from tests.conftest import AnyDaemon
 from tests.cpg_members import ECHO, ME, WHOLE, member, running
+from tests.daemon.events import delivered
+from tests.daemon.routes import record_requests
 from votequorum_ipc import (
     Cmap,
     Cpg,
@@ -26,6 +28,7 @@ from votequorum_ipc import (
     CpgMessage,
     CpgReason,
     CpgTotemConfchg,
+    DispatchFlags,
     Exist,
     Interrupt,
     InvalidParam,
@@ -34,15 +37,158 @@ from votequorum_ipc import (
     NodelistNotification,
     NotExist,
     RingId,
+    Security,
     Timeout,
     TooBig,
     Votequorum,
 )
 from votequorum_ipc._runtime.backend import move_on_after, sleep
 from votequorum_ipc.cpg import MAX_MESSAGE_SIZE
+from votequorum_ipc.daemon.services.cpg import CpgService
 from votequorum_ipc.ipc import MAX_UNREAD_EVENT_BYTES, Connection, connect
 from votequorum_ipc.wire import cpg as wire
 from votequorum_ipc.wire import message_id
+
+ON_NODE_2 = CpgAddress(2, os.getpid())
+ON_NODE_3 = CpgAddress(3, os.getpid())
+
+
+@contextlib.asynccontextmanager
+async def member_on(cluster, node, group="group", **options):
+    """Yield a handle on a simulated node that has joined the group."""
+    with fail_after(DEADLINE):
+        async with Cpg.initialize(address=cluster.address(node), **options) as cpg:
+            await cpg.join(group)
+            yield cpg
+
+
+# --- connecting and closing ---
+
+
+async def test_server_uids_rejects_other_user(cluster):
+    with pytest.raises(Security, match="not in server_uids"):
+        await Cpg.initialize(address=cluster.address(2), server_uids=[os.geteuid() + 1])
+
+
+async def test_deliver_callback(cluster):
+    events = []
+    async with member_on(cluster, 2, deliver=events.append) as cpg:
+        async with member_on(cluster, 3) as sender:
+            await sender.mcast(b"hello")
+        await cpg.dispatch(DispatchFlags.ALL)
+    assert events == [CpgMessage(group="group", sender=ON_NODE_3, message=b"hello")]
+
+
+async def test_confchg_callback(cluster):
+    events = []
+    async with member_on(cluster, 2, confchg=events.append) as cpg, member_on(cluster, 3):
+        cluster.kill(3)
+        await cpg.dispatch(DispatchFlags.ALL)
+    assert events == [
+        CpgConfchg("group", (ON_NODE_2,), joined={ON_NODE_2: CpgReason.JOIN}, left={}),
+        CpgConfchg("group", (ON_NODE_2, ON_NODE_3), joined={ON_NODE_3: CpgReason.JOIN}, left={}),
+        CpgConfchg("group", (ON_NODE_2,), joined={}, left={ON_NODE_3: CpgReason.NODEDOWN}),
+    ]
+
+
+async def test_totem_confchg_callback(cluster):
+    events = []
+    async with member_on(cluster, 3, totem_confchg=events.append) as cpg:
+        cluster.kill(1)
+        await cpg.dispatch(DispatchFlags.ALL)
+    assert events == [CpgTotemConfchg(cluster.model.node(3).ring_id, (2, 3))]
+
+
+async def test_initial_totem_conf_follows_join(cluster):
+    async with member_on(cluster, 2, deliver_initial_totem_conf=True) as cpg:
+        confchg, totem_confchg = delivered(cpg)
+    assert confchg.members == (ON_NODE_2,)
+    assert totem_confchg.members == (1, 2, 3)
+
+
+async def test_finalize_delivers_and_leaves(cluster, monkeypatch):
+    requests = record_requests(monkeypatch, CpgService, wire.FINALIZE)
+    async with member_on(cluster, 2) as cpg, member_on(cluster, 3) as sender:
+        delivered(cpg)
+        await sender.mcast(b"last")
+        await sender.finalize()
+        assert len(requests) == 1
+        assert (await cpg.next_event()).message == b"last"
+        assert (await cpg.next_event()).left == {ON_NODE_3: CpgReason.PROCDOWN}
+
+
+# --- groups ---
+
+
+async def test_join(cluster):
+    async with Cpg.initialize(address=cluster.address(2)) as cpg:
+        assert cpg.member is None
+        await cpg.join("example")
+        assert cpg.member == ON_NODE_2
+        assert delivered(cpg) == [CpgConfchg("example", (ON_NODE_2,), {ON_NODE_2: CpgReason.JOIN}, {})]
+
+
+async def test_leave(cluster):
+    async with member_on(cluster, 2) as cpg, member_on(cluster, 3) as other:
+        delivered(cpg)
+        await other.leave()
+        assert delivered(cpg) == [CpgConfchg("group", (ON_NODE_2,), {}, {ON_NODE_3: CpgReason.LEAVE})]
+
+
+async def test_membership_get(cluster):
+    async with member_on(cluster, 1, "other") as cpg, member_on(cluster, 2), member_on(cluster, 3):
+        assert await cpg.membership_get("group") == (ON_NODE_2, ON_NODE_3)
+        assert await cpg.membership_get("missing") == ()
+
+
+async def test_local_get(cluster):
+    async with Cpg.initialize(address=cluster.address(3)) as cpg:
+        assert await cpg.local_get() == 3
+
+
+async def test_groups_lists_each_name_once(cluster):
+    async with member_on(cluster, 1, "other") as cpg, member_on(cluster, 2), member_on(cluster, 3):
+        assert sorted(await cpg.groups()) == ["group", "other"]
+
+
+async def test_members_of_all_groups(cluster):
+    async with member_on(cluster, 1, "other") as cpg, member_on(cluster, 2), member_on(cluster, 3):
+        assert await cpg.members() == {"other": (cpg.member,), "group": (ON_NODE_2, ON_NODE_3)}
+
+
+async def test_groups_deletes_its_iterator(cluster, monkeypatch):
+    requests = record_requests(monkeypatch, CpgService, wire.ITERATION_FINALIZE)
+    async with Cpg.initialize(address=cluster.address(2)) as cpg:
+        assert await cpg.groups() == []
+    assert len(requests) == 1
+
+
+# --- sending ---
+
+
+@pytest.mark.parametrize("size", [0, 5, WHOLE, WHOLE + 1, 2 * WHOLE + 1])
+async def test_mcast_reaches_every_member(cluster, size):
+    """A message of more than `WHOLE` bytes is sent in fragments."""
+    message = random.Random(size).randbytes(size)
+    async with member_on(cluster, 2) as receiver, member_on(cluster, 3) as sender:
+        delivered(receiver)
+        delivered(sender)
+        await sender.mcast(message)
+        assert await receiver.next_event() == CpgMessage("group", ON_NODE_3, message)
+        assert await sender.next_event() == CpgMessage("group", ON_NODE_3, message)
+
+
+async def test_mcast_requests_agreed_order(cluster, monkeypatch):
+    messages = record_requests(monkeypatch, CpgService, wire.MCAST)
+    fragments = record_requests(monkeypatch, CpgService, wire.PARTIAL_MCAST)
+    async with member_on(cluster, 2) as cpg:
+        await cpg.mcast(b"whole")
+        await cpg.mcast(bytes(WHOLE + 1))
+    assert (messages[0].guarantee, fragments[0].guarantee) == (wire.AGREED, wire.AGREED)
+
+
+# --- corner cases, and corosync's own clients ---
+
 
 OTHER = CpgAddress(1, 4242)
 """A made-up process. This works because corosync trusts the pid in the request."""

@@ -1,28 +1,38 @@
-"""Events reach programs through `events`, `dispatch` with callbacks, and a descriptor, as in the C API."""
+"""Tests for `Handle`, the base class of the clients: closing, events, callbacks and errors."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import gc
+import os
+import random
 import select
 import weakref
 from collections.abc import AsyncIterator
 
 import pytest
+import trio
 
 from harness.backends import TASKS, AsyncFixture, all_backends, fail_after, settled, task_group
 from harness.config import MANY_VOTES
 from harness.waiting import DEADLINE, eventually_async
 from tests.conftest import AnyDaemon
-from tests.support import wait_for_queued_events
+from tests.daemon.routes import respond_with
+from tests.ipc.server_thread import response, threaded_server
+from tests.support import both_transports, wait_for_queued_events
 from votequorum_ipc import (
     BadHandle,
+    Cmap,
     Cpg,
+    CsErrorCode,
     DispatchFlags,
     ExpectedVotesNotification,
     InvalidParam,
+    MessageError,
     NodelistNotification,
+    NotExist,
+    Quorum,
     QuorumNotification,
     TrackFlags,
     TryAgain,
@@ -30,6 +40,226 @@ from votequorum_ipc import (
     blocking,
 )
 from votequorum_ipc._runtime.backend import checkpoint, current, move_on_after
+from votequorum_ipc.daemon.service import status
+from votequorum_ipc.daemon.services.votequorum import VotequorumService
+from votequorum_ipc.wire import votequorum as wire
+
+
+@pytest.fixture
+def dispatched():
+    """The expected votes that the callback of `vq` has received."""
+    return []
+
+
+@pytest.fixture
+async def vq(cluster, dispatched):
+    """A handle on node 2 of three, which receives one event for each call of `setexpected`."""
+    vq = await cluster.connect(2, expectedvotes_notify=lambda event: dispatched.append(event.expected_votes))
+    await vq.trackstart(flags=TrackFlags.CHANGES_ONLY)
+    return vq
+
+
+# --- closing ---
+
+
+async def test_connection_is_exposed(vq):
+    assert vq.connection.server_pid == os.getpid()
+    assert repr(vq) == f"<Votequorum on {vq.connection!r}>"
+
+
+@pytest.mark.parametrize("method", ["finalize", "aclose"])
+async def test_closing_ends_connection(vq, method):
+    await getattr(vq, method)()
+    assert "closed" in repr(vq.connection)
+    with pytest.raises(BadHandle):
+        await vq.getinfo()
+
+
+async def test_second_finalize_raises_bad_handle(vq):
+    await vq.finalize()
+    with pytest.raises(BadHandle, match="already been finalized"):
+        await vq.finalize()
+
+
+async def test_aclose_after_finalize_does_nothing(vq):
+    await vq.finalize()
+    await vq.aclose()
+    assert "closed" in repr(vq.connection)
+
+
+async def test_async_with_finalizes(vq):
+    async with vq as entered:
+        assert entered is vq
+    with pytest.raises(BadHandle, match="already been finalized"):
+        await vq.finalize()
+
+
+async def test_async_with_propagates_exception(vq):
+    with pytest.raises(LookupError):
+        async with vq:
+            raise LookupError
+    assert "closed" in repr(vq.connection)
+
+
+async def test_plain_with_is_rejected(vq):
+    with pytest.raises(TypeError, match="async with"), vq:
+        pass
+
+
+# --- events ---
+
+
+async def test_iteration_yields_events(vq):
+    await vq.setexpected(4)
+    await vq.setexpected(5)
+    with fail_after(DEADLINE):
+        assert (await anext(aiter(vq))).expected_votes == 4
+        assert (await anext(vq.events())).expected_votes == 5
+
+
+@pytest.mark.parametrize(
+    ("client", "method"), [(Votequorum, "trackstart"), (Quorum, "trackstart"), (Cmap, "track_add")]
+)
+async def test_iteration_without_subscription_warns(cluster, client, method):
+    async with client.initialize(address=cluster.address(2)) as handle:
+        with pytest.warns(UserWarning, match=f"no events are sent before {method}"), move_on_after(0):
+            await anext(handle.events())
+
+
+async def test_next_event_waits(vq):
+    with fail_after(DEADLINE):
+        async with task_group() as group:
+            group.start(vq.setexpected, 5)
+            assert (await vq.next_event()).expected_votes == 5
+
+
+async def test_next_event_nowait(vq):
+    assert vq.next_event_nowait() is None
+    await vq.setexpected(5)
+    assert vq.next_event_nowait().expected_votes == 5
+    assert vq.next_event_nowait() is None
+
+
+async def test_finalize_discards_unread_events(vq):
+    await vq.setexpected(5)
+    await vq.finalize()
+    with pytest.raises(BadHandle, match="was finalized"):
+        vq.next_event_nowait()
+
+
+@pytest.mark.parametrize(
+    ("malformed", "reason"),
+    [
+        (response(1000), "1000 is not an event of this service"),
+        (response(wire.NODELIST_NOTIFICATION.id), "nodelist_notification"),
+    ],
+    ids=["unknown_id", "truncated"],
+)
+async def test_malformed_event_is_skipped(cluster, monkeypatch, malformed, reason):
+    valid = wire.EXPECTEDVOTES_NOTIFICATION.encode(context=7, expected_votes=5)
+    success = wire.STATUS_RESPONSE.encode()
+    respond_with(monkeypatch, VotequorumService, wire.TRACKSTART, success, events=[malformed, valid])
+    vq = await cluster.connect(2)
+    await vq.trackstart()
+    with pytest.raises(MessageError, match=reason):
+        vq.next_event_nowait()
+    assert vq.next_event_nowait() == ExpectedVotesNotification(7, 5)
+
+
+async def test_unrecognized_event_id_raises_message_error():
+    with threaded_server("shm") as server:
+        async with Votequorum.initialize(address=server.address) as vq:
+            server.do(lambda: server.service.clients[0].notify(response(1000)))
+            with pytest.raises(MessageError, match="1000 is not an event of this service"):
+                await vq.next_event()
+
+
+@pytest.mark.parametrize(
+    ("flags", "expected"),
+    [(DispatchFlags.ONE, [4]), (DispatchFlags.ALL, [4, 5]), (DispatchFlags.ONE_NONBLOCKING, [4])],
+    ids=["one", "all", "one_nonblocking"],
+)
+async def test_dispatch_flags_limit_events(vq, dispatched, flags, expected):
+    await vq.setexpected(4)
+    await vq.setexpected(5)
+    with fail_after(DEADLINE):
+        await vq.dispatch(flags)
+    assert dispatched == expected
+
+
+async def test_dispatch_blocks_by_default(vq, dispatched):
+    with fail_after(DEADLINE):
+        async with task_group() as group:
+            group.start(vq.dispatch)
+            for expected_votes in (4, 5):
+                await settled()
+                await vq.setexpected(expected_votes)
+            await eventually_async(lambda: dispatched == [4, 5])
+            await vq.finalize()
+
+
+async def test_fileno_signals_event(vq):
+    fileno = vq.fileno()
+    assert select.select([fileno], [], [], 0)[0] == []
+    await vq.setexpected(5)
+    assert select.select([fileno], [], [], 0)[0] == [fileno]
+
+
+# --- calls ---
+
+
+async def test_error_has_code_and_hint(vq):
+    with pytest.raises(NotExist, match=r"^getinfo: unknown node 9; run ") as raised:
+        await vq.getinfo(9)
+    assert raised.value.code == CsErrorCode.NOT_EXIST
+
+
+async def test_error_without_hint_names_code(cluster, vq):
+    cluster.set_busy(2)
+    with pytest.raises(TryAgain, match=r"^getinfo failed with TRY_AGAIN \(6\)$"):
+        await vq.getinfo()
+
+
+async def test_unknown_error_code_is_malformed(vq, monkeypatch):
+    respond_with(monkeypatch, VotequorumService, wire.GETINFO, status(wire.GETINFO_RESPONSE, 999))
+    with pytest.raises(MessageError, match="unknown cs_error_t failure code 999"):
+        await vq.getinfo()
+
+
+@both_transports
+async def test_concurrent_tasks_can_share_a_client(cluster):
+    vq = await cluster.connect(1)
+    seen = []
+
+    async def ask(nodeid: int) -> None:
+        for _ in range(5):
+            seen.append((nodeid, (await vq.getinfo(nodeid)).node_id))
+
+    async with trio.open_nursery() as nursery:
+        for number in range(100):
+            nursery.start_soon(ask, 1 + number % 3)
+    assert len(seen) == 500
+    assert all(asked == answered for asked, answered in seen)
+
+
+@both_transports
+async def test_client_is_usable_after_cancellation(cluster):
+    vq = await cluster.connect(1)
+    rng = random.Random(1)
+
+    async def ask(nodeid: int) -> None:
+        with trio.CancelScope() as scope:
+            scope.deadline = trio.current_time() + rng.random() / 1000
+            assert (await vq.getinfo(nodeid)).node_id == nodeid
+
+    for _ in range(10):
+        async with trio.open_nursery() as nursery:
+            for number in range(30):
+                nursery.start_soon(ask, 1 + number % 3)
+        assert (await vq.getinfo(2)).node_id == 2
+
+
+# --- events on each backend, against the simulator and corosync ---
 
 
 @pytest.fixture

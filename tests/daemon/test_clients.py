@@ -1,68 +1,37 @@
-"""Tests our clients against the simulator, over both transports. These tests don't need corosync."""
+"""Tests how the simulator serves clients, over both transports. These tests don't need corosync."""
 
 from __future__ import annotations
 
 import contextlib
-import random
-from collections.abc import AsyncIterator
-from ipaddress import IPv4Address
 from typing import Any
 
 import pytest
 import trio
 
 from tests.daemon.events import delivered
+from tests.support import both_transports
 from votequorum_ipc import (
     BadHandle,
     Cmap,
-    Exist,
     InfoFlags,
     InvalidParam,
     Library,
     MessageError,
-    NameNotFound,
     Node,
     NodelistNotification,
     NodeState,
     NotExist,
-    QuorumNodelistNotification,
     QuorumNotification,
-    QuorumType,
-    QuorumV0Notification,
-    QuorumV1Notification,
     RingId,
     TrackFlags,
     Votequorum,
 )
-from votequorum_ipc.cfg import Cfg
-from votequorum_ipc.cluster import DeviceConfig
-from votequorum_ipc.cmap import KeyChange, TrackType
-from votequorum_ipc.daemon.server import TRANSPORTS
+from votequorum_ipc.cmap import TrackType
 from votequorum_ipc.handle import Handle
 from votequorum_ipc.testing import SimulatedCluster, simulated_cluster
 from votequorum_ipc.types import TransportName
 
-MEMBER, DEAD = NodeState.MEMBER, NodeState.DEAD
-
-
-@pytest.fixture(params=TRANSPORTS)
-def transport(request: pytest.FixtureRequest) -> TransportName:
-    name: TransportName = request.param
-    return name
-
-
-@pytest.fixture
-async def cluster(transport: TransportName) -> AsyncIterator[SimulatedCluster]:
-    """Three nodes with a vote each."""
-    async with simulated_cluster(3, transport=transport) as cluster:
-        yield cluster
-
-
-@pytest.fixture
-async def pair(transport: TransportName) -> AsyncIterator[SimulatedCluster]:
-    """Two nodes, and a quorum device that may vote."""
-    async with simulated_cluster(2, transport=transport, device=DeviceConfig(votes=1)) as cluster:
-        yield cluster
+pytestmark = both_transports
 
 
 PAUSED = 2
@@ -82,43 +51,6 @@ async def assert_raises(error: type[Exception], call: Any) -> None:
 # --- votequorum ---
 
 
-async def test_getinfo_returns_votes_and_node_state(cluster: SimulatedCluster) -> None:
-    vq = await cluster.connect(1)
-    info = await vq.getinfo()
-    assert (info.node_id, info.node_state, info.node_votes) == (1, MEMBER, 1)
-    assert (info.total_votes, info.quorum, info.highest_expected) == (3, 2, 3)
-    assert info.flags == InfoFlags.QUORATE
-    cluster.kill(3)
-    assert (await vq.getinfo(3)).node_state is DEAD
-    await assert_raises(NotExist, vq.getinfo(9))
-
-
-async def test_vote_changes_are_visible_on_other_nodes(cluster: SimulatedCluster) -> None:
-    one, two = await cluster.connect(1), await cluster.connect(2)
-    await two.trackstart(flags=TrackFlags.CHANGES_ONLY, context=5)
-    await one.setvotes(2, 4)
-    assert (await two.getinfo()).node_votes == 4
-    await one.setexpected(7)
-    assert (await two.getinfo()).highest_expected == 7
-    assert [event.expected_votes for event in delivered(two)] == [6, 7]
-    await assert_raises(NameNotFound, one.setvotes(9, 1))
-    await assert_raises(InvalidParam, one.setexpected(1))
-
-
-async def test_events_arrive_only_while_tracking(cluster: SimulatedCluster) -> None:
-    vq = await cluster.connect(1)
-    await assert_raises(NotExist, vq.trackstop())
-    await vq.trackstart(context=7)
-    nodelist, quorum = delivered(vq)
-    assert (nodelist.context, nodelist.members) == (7, (1, 2, 3))
-    assert (quorum.context, quorum.quorate) == (7, True)
-    await assert_raises(Exist, vq.trackstart())
-    assert len(delivered(vq)) == 2
-    await vq.trackstop()
-    cluster.kill(3)
-    assert delivered(vq) == []
-
-
 async def test_partition_delivers_events_immediately(cluster: SimulatedCluster) -> None:
     one, two = await cluster.connect(1), await cluster.connect(2)
     for vq in (one, two):
@@ -127,7 +59,9 @@ async def test_partition_delivers_events_immediately(cluster: SimulatedCluster) 
     nodelist, quorum = delivered(one)
     assert isinstance(nodelist, NodelistNotification)
     assert nodelist.members == (1,)
-    assert quorum == QuorumNotification(0, False, (Node(2, DEAD), Node(3, DEAD), Node(1, MEMBER)))
+    assert quorum == QuorumNotification(
+        0, False, (Node(2, NodeState.DEAD), Node(3, NodeState.DEAD), Node(1, NodeState.MEMBER))
+    )
     nodelist, quorum = delivered(two)
     assert nodelist.members == (2, 3)
     assert quorum.quorate
@@ -135,47 +69,6 @@ async def test_partition_delivers_events_immediately(cluster: SimulatedCluster) 
     assert [event.members for event in delivered(one) if isinstance(event, NodelistNotification)] == [
         (1, 2, 3)
     ]
-
-
-async def test_concurrent_tasks_can_share_a_client(cluster: SimulatedCluster) -> None:
-    vq = await cluster.connect(1)
-    seen = []
-
-    async def ask(nodeid: int) -> None:
-        for _ in range(5):
-            seen.append((nodeid, (await vq.getinfo(nodeid)).node_id))
-
-    async with trio.open_nursery() as nursery:
-        for number in range(100):
-            nursery.start_soon(ask, 1 + number % 3)
-    assert len(seen) == 500
-    assert all(asked == answered for asked, answered in seen)
-
-
-async def test_client_is_usable_after_cancellation(cluster: SimulatedCluster) -> None:
-    vq = await cluster.connect(1)
-    chance = random.Random(1)
-
-    async def ask(nodeid: int) -> None:
-        with trio.CancelScope() as scope:
-            scope.deadline = trio.current_time() + chance.random() / 1000
-            assert (await vq.getinfo(nodeid)).node_id == nodeid
-
-    for _ in range(10):
-        async with trio.open_nursery() as nursery:
-            for number in range(30):
-                nursery.start_soon(ask, 1 + number % 3)
-        assert (await vq.getinfo(2)).node_id == 2
-
-
-async def test_qdevice_extra_info_is_unsupported(
-    cluster: SimulatedCluster,
-) -> None:
-    """The simulated corosync predates these calls, and treats them like any unknown message."""
-    vq = await cluster.connect(1)
-    await assert_raises(InvalidParam, vq.qdevice_set_extra_info(b"x"))
-    await assert_raises(InvalidParam, vq.qdevice_get_extra_info(1))
-    assert (await vq.getinfo()).node_id == 1
 
 
 # --- a quorum device ---
@@ -246,48 +139,7 @@ async def test_only_votequorum_responds_while_syncing(pair: SimulatedCluster) ->
     assert flow_control(quorum) == 0
 
 
-# --- quorum ---
-
-
-async def test_quorum_v0_and_v1_get_different_events(cluster: SimulatedCluster) -> None:
-    old, new = await cluster.connect_quorum(1, model=0), await cluster.connect_quorum(1, model=1)
-    for quorum in (old, new):
-        assert quorum.quorum_type is QuorumType.SET
-        assert await quorum.getquorate()
-        await quorum.trackstart()
-    assert [type(event) for event in delivered(old)] == [QuorumV0Notification]
-    assert [type(event) for event in delivered(new)] == [QuorumNodelistNotification, QuorumV1Notification]
-    cluster.partition({1}, {2, 3})
-    (event,) = delivered(old)
-    assert (event.quorate, event.members) == (False, (1,))
-    nodelist, event = delivered(new)
-    assert (nodelist.members, nodelist.joined, nodelist.left) == ((1,), (), (2, 3))
-    assert (event.quorate, event.members) == (False, (1,))
-    await old.trackstop()
-    cluster.heal()
-    assert delivered(old) == []
-    assert len(delivered(new)) == 2
-
-
-# --- cmap and cfg ---
-
-
-async def test_cmap_keys_can_be_read_and_tracked(cluster: SimulatedCluster) -> None:
-    async with await Cmap.initialize(address=cluster.address(2)) as cmap:
-        assert await cmap.get("totem.cluster_name") == "simulated"
-        assert await cmap.get("nodelist.local_node_pos") == 1
-        assert await cmap.get("runtime.votequorum.this_node_id") == 2
-        assert await cmap.keys("nodelist.node.2.") == [
-            f"nodelist.node.2.{name}" for name in ("name", "nodeid", "ring0_addr")
-        ]
-        await assert_raises(NotExist, cmap.get("no.such.key"))
-        number = await cmap.track_add("runtime.members.", TrackType.MODIFY | TrackType.PREFIX)
-        cluster.kill(3)
-        key = "runtime.members.3.status"
-        assert delivered(cmap) == [KeyChange(number, key, TrackType.MODIFY, "joined", "left")]
-        await cmap.track_delete(number)
-        cluster.up(3)
-        assert delivered(cmap) == []
+# --- cmap ---
 
 
 async def test_cmap_get_is_never_stale(cluster: SimulatedCluster) -> None:
@@ -322,14 +174,6 @@ async def test_cmap_key_can_cancel_wait_for_all(transport: TransportName, value:
         assert await quorum.getquorate()
 
 
-async def test_cfg_returns_node_id_and_addresses(cluster: SimulatedCluster) -> None:
-    async with await Cfg.initialize(address=cluster.address(2)) as cfg:
-        assert await cfg.local_get() == 2
-        assert await cfg.get_node_addrs(3) == [IPv4Address("127.0.0.3")]
-        assert await cfg.get_node_addrs(0) == [IPv4Address("127.0.0.2")]
-        await assert_raises(NotExist, cfg.get_node_addrs(9))
-
-
 # --- nodes that come and go ---
 
 
@@ -341,7 +185,7 @@ async def test_stopped_node_disconnects_its_clients(cluster: SimulatedCluster, e
     await assert_raises(Library, vq.getinfo())
     await assert_raises(Library, vq.next_event())
     await assert_raises(Library, cluster.connect(2))
-    assert (await (await cluster.connect(1)).getinfo(2)).node_state is DEAD
+    assert (await (await cluster.connect(1)).getinfo(2)).node_state is NodeState.DEAD
     cluster.up(2)
     assert (await (await cluster.connect(2)).getinfo()).node_id == 2
 
@@ -386,10 +230,3 @@ async def test_total_votes_wrap_at_32_bits(cluster: SimulatedCluster) -> None:
     for nodeid in (1, 2, 3):
         await vq.setvotes(nodeid, 0xFFFFFFFF)
     assert (await vq.getinfo()).total_votes == 3 * 0xFFFFFFFF & 0xFFFFFFFF
-
-
-async def test_device_name_may_be_invalid_utf8(pair: SimulatedCluster) -> None:
-    name = b"\xff\xfe".decode("utf-8", "surrogateescape")
-    vq = await pair.connect(1)
-    await vq.qdevice_register(name)
-    assert (await vq.getinfo()).qdevice_name == name
