@@ -33,8 +33,8 @@ def test_instantiating_async_client_directly_raises(cls: type) -> None:
         cls(address="@votequorum")
 
 
-def test_forgotten_await_raises_helpful_error() -> None:
-    with contextlib.closing(Votequorum.initialize()) as connecting:
+def test_forgotten_await_raises_helpful_error(unused_address: str) -> None:
+    with contextlib.closing(Votequorum.initialize(address=unused_address)) as connecting:
         with pytest.raises(AttributeError, match=r"no attribute .getinfo.; did you forget `async with`"):
             connecting.getinfo()
         assert not hasattr(connecting, "getinfo")

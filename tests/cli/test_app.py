@@ -112,8 +112,9 @@ def test_access_error_suggests_adding_the_uid(daemon: Daemon, name: str) -> None
         ["setvotes", "1", "4294967296"],
     ],
 )
-def test_usage_errors_exit_64(arguments: list[str]) -> None:
-    result = run_cli(*arguments)
+def test_usage_errors_exit_64(arguments: list[str], unused_address: str) -> None:
+    command, *rest = arguments
+    result = run_cli(command, "--address", unused_address, *rest)
     assert (result.returncode, result.stdout) == (64, "")
     assert "Usage: votequorum-ipc" in result.stderr
 
@@ -166,9 +167,9 @@ def test_one_shot_commands_import_no_event_loop() -> None:
     assert [words for words in asked.split(",") if f"{words} set()" not in printed] == []
 
 
-def test_import_does_not_change_click_exit_codes() -> None:
+def test_import_does_not_change_click_exit_codes(unused_address: str) -> None:
     """Our usage errors exit with 64, but those of other click programs still exit with 2."""
-    assert CliRunner().invoke(app, ["cmap", "get"]).exit_code == 64
+    assert CliRunner().invoke(app, ["cmap", "get", "--address", unused_address]).exit_code == 64
     assert CliRunner().invoke(click.Command("other"), ["--nonsense"]).exit_code == 2
 
 
@@ -215,8 +216,8 @@ def test_help_fits_in_80_columns(group: list[str]) -> None:
 
 
 @pytest.mark.parametrize(("words", "meant"), [("statsu", "status"), ("cmap lst", "list")])
-def test_mistyped_command_gets_suggestion(words: str, meant: str) -> None:
-    result = run_cli(*words.split())
+def test_mistyped_command_gets_suggestion(words: str, meant: str, unused_address: str) -> None:
+    result = run_cli(*words.split(), "--address", unused_address)
     assert result.returncode == 64
     assert f"'{meant}'" in result.stderr.partition("Did you mean")[2]
 

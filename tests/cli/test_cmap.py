@@ -176,8 +176,8 @@ def test_setting_read_only_key_prints_error(shm_daemon: Daemon) -> None:
         ["list", "--map", "icmap"],
     ],
 )
-def test_usage_errors_exit_64(words: list[str]) -> None:
-    assert run_cli("cmap", *words).returncode == 64
+def test_usage_errors_exit_64(words: list[str], unused_address: str) -> None:
+    assert run_cli("cmap", *words, "--address", unused_address).returncode == 64
 
 
 def test_bytes_are_escaped_like_cmapctl() -> None:

@@ -302,8 +302,8 @@ def test_nagios_range_syntax(text: str, good: list[float], bad: list[float]) -> 
         (["--address", "@leads-to-one-service"], "use a {service} placeholder"),
     ],
 )
-def test_usage_error_exits_with_status_unknown(words: list[str], why: str) -> None:
-    result = run_cli("health", *words)
+def test_usage_error_exits_with_status_unknown(words: list[str], why: str, unused_address: str) -> None:
+    result = run_cli("health", "--address", unused_address, *words)
     assert (result.returncode, result.stdout.count("\n")) == (3, 1)
     assert result.stdout.startswith("QUORUM UNKNOWN - ")
     assert why in result.stdout

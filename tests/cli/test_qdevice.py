@@ -192,8 +192,8 @@ def test_missing_device_model_is_error(tmp_path: Path) -> None:
         ["--name", "device", "--exec", "true", "--timeout", "nan"],
     ],
 )
-def test_usage_errors_exit_64(arguments: list[str]) -> None:
-    result = CliRunner().invoke(app, ["qdevice", "run", *arguments])
+def test_usage_errors_exit_64(arguments: list[str], unused_address: str) -> None:
+    result = CliRunner().invoke(app, ["qdevice", "run", "--address", unused_address, *arguments])
     assert result.exit_code == 64, result.output
 
 

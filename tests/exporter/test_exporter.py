@@ -304,10 +304,10 @@ async def test_textfile_removed_on_write_error(
     assert list(tmp_path.iterdir()) == []
 
 
-def test_textfile_option_rejects_a_fifo(tmp_path: Path) -> None:
+def test_textfile_option_rejects_a_fifo(tmp_path: Path, unused_address: str) -> None:
     pipe = tmp_path / "pipe"
     os.mkfifo(pipe)
-    result = run_cli("exporter", "--textfile", str(pipe))
+    result = run_cli("exporter", "--address", unused_address, "--textfile", str(pipe))
     assert (result.returncode, pipe.is_fifo()) == (64, True)
 
 
@@ -340,10 +340,10 @@ def test_invalid_corosync_address_is_rejected() -> None:
     assert "from '@leads-to-one-service'; use a {service} placeholder" in result.stderr
 
 
-def test_port_in_use_exits_1() -> None:
-    with exporter("--address", "@nothing-here-{service}") as url:
+def test_port_in_use_exits_1(unused_address: str) -> None:
+    with exporter("--address", unused_address) as url:
         port = url.split(":")[2].split("/")[0]
-        result = run_cli("exporter", "--listen", f"127.0.0.1:{port}")
+        result = run_cli("exporter", "--address", unused_address, "--listen", f"127.0.0.1:{port}")
     assert (result.returncode, result.stderr.count("\n")) == (1, 1)
 
 

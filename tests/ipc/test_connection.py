@@ -61,9 +61,9 @@ async def test_client_can_request_a_large_max_msg_size(every_daemon: AnyDaemon) 
 
 @pytest.mark.parametrize("size", [0, -1, 1 << 32])
 @all_backends()
-async def test_invalid_max_msg_size_is_rejected(size: int) -> None:
+async def test_invalid_max_msg_size_is_rejected(size: int, unused_address: str) -> None:
     with pytest.raises(InvalidParam, match="max_msg_size"):
-        await connect("quorum", max_msg_size=size)
+        await connect("quorum", max_msg_size=size, address=unused_address)
 
 
 @all_backends()

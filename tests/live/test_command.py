@@ -120,7 +120,9 @@ def test_terminal_restored_after_sigcont(stop, under_a_shell) -> None:
         (("--demo",), "--demo requires --live"),
     ],
 )
-def test_invalid_options_are_usage_errors(arguments: tuple[str, ...], said: str) -> None:
+def test_invalid_options_are_usage_errors(arguments: tuple[str, ...], said: str, unused_address: str) -> None:
+    if "--demo" not in arguments:  # It rejects any address.
+        arguments = (*arguments, "--address", unused_address)
     result = run_cli("monitor", *arguments)
     assert result.returncode == os.EX_USAGE
     assert said in " ".join(result.stderr.split())

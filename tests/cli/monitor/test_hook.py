@@ -329,8 +329,10 @@ async def test_monitor_survives_sighup_without_terminal(log: Path) -> None:
         (["--exec", "'"], "--exec: No closing quotation"),
     ],
 )
-def test_invalid_hook_options_are_usage_errors(arguments: list[str], complaint: str) -> None:
-    result = run_cli("monitor", *arguments)
+def test_invalid_hook_options_are_usage_errors(
+    arguments: list[str], complaint: str, unused_address: str
+) -> None:
+    result = run_cli("monitor", "--address", unused_address, *arguments)
     assert result.returncode == 64
     assert complaint in " ".join(result.stderr.split())
 
