@@ -24,6 +24,12 @@ _DEVICE: Final = (
     "tests/qdevice/test_schedule.py",
 )
 _EXTRA_TESTS: Final[Mapping[str, tuple[str, ...]]] = {
+    "votequorum.py": ("tests/test_probe_guards.py",),
+    "quorum.py": ("tests/test_probe_guards.py",),
+    "cmap.py": ("tests/test_probe_guards.py", "tests/ipc/test_call_order.py"),
+    "cfg.py": ("tests/test_probe_guards.py", "tests/test_probe.py"),
+    "cpg.py": ("tests/ipc/test_call_order.py",),
+    "handle.py": ("tests/test_cmap.py", "tests/blocking/test_handle.py", "tests/ipc/test_signals.py"),
     "node/follow.py": ("tests/node/test_watch_timing.py", "tests/node/test_watch.py"),
     "node/announced.py": (
         "tests/node/test_follow.py",
