@@ -66,6 +66,20 @@ VM_TESTS = (
 )
 """A smaller version of `ARCHITECTURE_TESTS` for full-system emulation, which is about fifty times slower."""
 
+PAGE_SIZE_TESTS = (
+    "tests/ring/test_platform.py",
+    "tests/ring/test_semaphore.py",
+    "tests/ring/test_buffer.py",
+    "tests/ring/test_memory.py",
+    "tests/daemon/test_hostile.py::test_client_that_corrupts_shm_is_disconnected",
+    "tests/daemon/test_server.py::test_connection_files_match_libqb",
+    "tests/trace/test_connection.py::test_calls_lost_to_buffer_overrun_are_reported",
+    "tests/ipc/test_connection.py::test_every_service_answers_a_raw_request",
+    "tests/against_corosync/test_calls.py::test_getinfo_matches_libvotequorum",
+    "tests/against_corosync/test_protocol.py",
+)
+"""The tests of the rings, whose sizes depend on the page size."""
+
 DAEMON_TESTS = (
     "tests/harness",
     "tests/against_corosync/test_calls.py",
@@ -104,6 +118,33 @@ SYSTEMD_PACKAGES = (
     "udev",
 )
 """A bootable system, the dependencies of our Debian packages, and the tools that the checks use."""
+
+
+@dataclass(frozen=True)
+class MachineModel:
+    """How to boot Debian's kernel for one architecture."""
+
+    program: str
+    package: str
+    """The Debian package that contains the program."""
+    options: tuple[str, ...]
+    kernel_arguments: str
+
+
+MACHINE_MODELS = {
+    "s390x": MachineModel(
+        "qemu-system-s390x", "qemu-system-misc", ("-machine", "s390-ccw-virtio"), "console=ttysclp0"
+    ),
+    "ppc64el": MachineModel(
+        "qemu-system-ppc64",
+        "qemu-system-ppc",
+        # With x-vof, qemu starts the kernel directly, without emulating the firmware.
+        ("-machine", "pseries,x-vof=on", "-cpu", "power9", "-vga", "none"),
+        # Each file of the initramfs takes at least 64 KiB, and the default tmpfs only gets half the memory.
+        "console=hvc0 rootfstype=ramfs",
+    ),
+}
+"""The emulated machines for the cells that have a `kernel`, by Debian's name for the architecture."""
 
 
 @dataclass(frozen=True)
@@ -200,6 +241,17 @@ CELLS = (
         "qemu-s390x",
         "linux-image-s390x",
         note="This platform is big-endian. The tests run in an emulated machine with its own kernel.",
+    ),
+    Cell(
+        "ppc64le",
+        "Debian 12, ppc64le",
+        Mode.INSIDE,
+        PAGE_SIZE_TESTS,
+        "bookworm",
+        "ppc64el",
+        "qemu-ppc64le",
+        "linux-image-powerpc64le",
+        note="This platform has 64 KiB pages. The tests run in an emulated machine with its own kernel.",
     ),
     Cell(
         "i386",

@@ -53,8 +53,8 @@ def packages(cell: Cell) -> list[str]:
     """
     if cell.packages:
         return sorted(cell.packages)
-    if cell.arch == "s390x":
-        # The tests need jinja2, but its dependency MarkupSafe has no wheel for this architecture.
+    if cell.arch in ("s390x", "ppc64el"):
+        # The tests need jinja2, but its dependency MarkupSafe has no wheel for these architectures.
         return sorted({*PACKAGES, "python3-jinja2"})
     if cell.paths != ALL_TESTS:
         return sorted(PACKAGES)

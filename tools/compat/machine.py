@@ -18,7 +18,7 @@ import zlib
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from .cells import Cell
+from .cells import MACHINE_MODELS, Cell
 from .chroot import SetupError, bind_mount_commands, mirror
 
 _KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
@@ -31,11 +31,6 @@ Dir::Etc::sourceparts "-";
 APT::Architecture "{1}";
 APT::Architectures "{1}";
 """
-
-_EMULATORS = {
-    "s390x": ("qemu-system-s390x", "-machine", "s390-ccw-virtio"),
-}
-_CONSOLES = {"s390x": "ttysclp0"}
 
 _INIT = """#!/bin/sh
 mount -t proc proc /proc
@@ -117,14 +112,15 @@ class Machine:
             initramfs=shlex.quote(str(self._initramfs)),
         )
         subprocess.run(["unshare", "--mount", "--propagation", "private", "sh", "-c", script], check=True)
-        console = _CONSOLES[self._cell.arch]
-        options = ["-m", "3072", "-smp", "2", "-nographic", "-no-reboot", "-nic", "none"]
+        model = MACHINE_MODELS[self._cell.arch]
+        options = [*model.options, "-m", "3072", "-smp", "2", "-nographic", "-no-reboot", "-nic", "none"]
         options += ["-kernel", str(self._images()[-1]), "-initrd", str(self._initramfs)]
-        options += ["-append", f"console={console} panic=5 loglevel=3 rdinit=/checkout/init"]
-        return [*_EMULATORS[self._cell.arch], *options]
+        options += ["-append", f"{model.kernel_arguments} panic=5 loglevel=3 rdinit=/checkout/init"]
+        return [model.program, *options]
 
     def _images(self) -> list[Path]:
-        return sorted(self._kernel.glob("boot/vmlinuz-*"))
+        # On POWER, the kernel is not compressed, and is named vmlinux.
+        return sorted(self._kernel.glob("boot/vmlinu[xz]-*"))
 
     def _apt(self, *command: str) -> str:
         # apt's sandbox user has no write access to the download directory.

@@ -7,7 +7,7 @@ import shutil
 from collections.abc import Iterable
 from pathlib import Path
 
-from .cells import Cell, Mode, User
+from .cells import MACHINE_MODELS, Cell, Mode, User
 
 BINFMT_ENTRIES = Path("/usr/lib/binfmt.d")
 
@@ -49,7 +49,8 @@ def _debian_packages(cell: Cell) -> dict[str, str]:
     if cell.suite and cell.arch != "amd64":
         packages["arch-test"] = "arch-test"  # mmdebstrap uses it for foreign architectures.
     if cell.kernel:
-        packages[f"qemu-system-{cell.arch}"] = "qemu-system-misc"
+        model = MACHINE_MODELS[cell.arch]
+        packages[model.program] = model.package
         packages["cpio"] = "cpio"
     if cell.mode is Mode.SYSTEMD:
         packages["qemu-system-x86_64"] = "qemu-system-x86"

@@ -32,7 +32,7 @@ _EXTRAS = ("cli", "exporter", "live", "fuzz", "test")
 _TOOLS = ("pip",)
 """Tools that a virtual environment has but a Debian chroot lacks. The wheel test needs pip."""
 _NAME = re.compile(r"[A-Za-z0-9._-]+")
-_MACHINES = {"amd64": "x86_64", "arm64": "aarch64", "s390x": "s390x", "i386": "i686"}
+_MACHINES = {"amd64": "x86_64", "arm64": "aarch64", "s390x": "s390x", "ppc64el": "ppc64le", "i386": "i686"}
 """Maps Debian's architecture names to the names used in wheel tags."""
 _PLATFORMS = ("manylinux_2_28", "manylinux_2_17", "manylinux2014")
 

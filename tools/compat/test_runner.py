@@ -13,7 +13,7 @@ import pytest
 from tools.compat.__main__ import Environment, Matrix
 from tools.compat.cells import CELLS, Cell, Mode, select_cells
 from tools.compat.chroot import ROOT, Chroot
-from tools.compat.machine import init_script, last_report
+from tools.compat.machine import Machine, init_script, last_report
 from tools.compat.prerequisites import missing
 from tools.compat.results import Outcome, Report, Versions, read, store, stored, table, update_page
 from tools.compat.site_packages import name_of, read_requirements, write_commands
@@ -56,6 +56,36 @@ def test_missing_prerequisites_are_named(monkeypatch: pytest.MonkeyPatch, tmp_pa
     lines = missing(select_cells(["debian-12", "debian-13", "debian-sid", "corosync-main"]), tmp_path)
     assert "apt-get install mmdebstrap (for debian-13, debian-sid)" in lines
     assert any("COROSYNC=PREFIX (for corosync-main)" in line for line in lines)
+
+
+@pytest.mark.parametrize(
+    ("name", "program", "package"),
+    [("s390x", "qemu-system-s390x", "qemu-system-misc"), ("ppc64le", "qemu-system-ppc64", "qemu-system-ppc")],
+)
+def test_missing_emulator_is_named(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, name: str, program: str, package: str
+) -> None:
+    """qemu's names for a program and its package can differ from Debian's name for the architecture."""
+    monkeypatch.setenv("PATH", str(tmp_path))
+    remedy = f"apt-get install {package} (for {name})"
+    assert remedy in missing(select_cells([name]), None)
+    (tmp_path / program).touch(mode=0o755)
+    assert remedy not in missing(select_cells([name]), None)
+
+
+@pytest.mark.parametrize(("name", "image"), [("s390x", "vmlinuz-6.1"), ("ppc64le", "vmlinux-6.1")])
+def test_machine_boots_cached_kernel(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, name: str, image: str
+) -> None:
+    kernel = tmp_path / f"{name}.kernel/boot" / image
+    kernel.parent.mkdir(parents=True)
+    kernel.touch()
+    # Packing the initramfs needs root and a chroot.
+    monkeypatch.setattr(subprocess, "run", lambda *_args, **_kwargs: None)
+    [cell] = select_cells([name])
+    machine = Machine(cell, tmp_path / "root", tmp_path)
+    command = machine.command(["true"], {tmp_path: "/checkout"}, {}, Path("/checkout/report.xml"))
+    assert command[command.index("-kernel") + 1] == str(kernel)
 
 
 def test_text_around_the_table_is_preserved(tmp_path: Path) -> None:
