@@ -14,7 +14,7 @@ from tests.conftest import StartCluster, StartDaemon
 TEXT = (ROOT / "docs" / "operations" / "restoring-quorum.md").read_text()
 
 NO_DEVICE = "No quorum device"
-FFSPLIT = "Two nodes with `ffsplit`"
+FFSPLIT = "corosync-qdevice with `ffsplit` or two nodes"
 LMS = "A device with `lms`"
 TRACKED = "Tracked expected votes"
 
