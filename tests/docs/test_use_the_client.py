@@ -35,7 +35,7 @@ def tables(first_heading: str) -> list[list[list[str]]]:
     return found
 
 
-NODE_INFO_FIELDS, EVENT_FIELDS = tables("field")
+[NODE_INFO_FIELDS] = tables("field")
 VOTEQUORUM_EVENTS, QUORUM_EVENTS = tables("event")
 
 
@@ -56,13 +56,6 @@ def test_node_info_fields_documented():
 def test_events_documented(rows, events):
     documented = {name: fields.split(", ") for name, _, _, fields in rows}
     assert documented == {event.__name__: list(get_type_hints(event)) for event in get_args(events)}
-
-
-def test_event_field_types_documented():
-    fields = set()
-    for event in get_args(VotequorumEvent | QuorumEvent):
-        fields.update(get_type_hints(event).items())
-    assert set(typed_fields(EVENT_FIELDS)) == fields
 
 
 @pytest.mark.parametrize(
