@@ -74,9 +74,9 @@ async def stats(cluster):
 
 
 async def test_map_selects_keys(cmap, stats):
-    assert await stats.keys("stats.srp.") != []
-    assert await stats.keys("totem.") == []
-    assert await cmap.keys("stats.srp.") == []
+    keys = ["stats.srp.mcast_retx", "totem.version"]
+    assert list(await stats.get_all(keys)) == ["stats.srp.mcast_retx"]
+    assert list(await cmap.get_all(keys)) == ["totem.version"]
 
 
 async def test_unknown_map_is_rejected(unused_address):

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from harness.backends import all_backends
-from harness.waiting import eventually_async
+from harness.backends import all_backends, fail_after
+from harness.waiting import DEADLINE, eventually_async
 from tests.daemon.events import delivered
 from tests.daemon.routes import respond_with
 from tests.support import both_transports
@@ -17,6 +17,7 @@ from votequorum_ipc import (
     Exist,
     InvalidParam,
     MessageError,
+    NotSupported,
     Quorum,
     QuorumNodelistNotification,
     QuorumType,
@@ -24,7 +25,10 @@ from votequorum_ipc import (
     QuorumV1Notification,
     Security,
     TrackFlags,
+    ValueType,
 )
+from votequorum_ipc.cmap import COROSYNC_2_KEY
+from votequorum_ipc.daemon.node.keys import Key
 from votequorum_ipc.daemon.services.quorum import QuorumService
 from votequorum_ipc.testing import simulated_cluster
 from votequorum_ipc.wire import quorum as wire
@@ -36,7 +40,8 @@ async def test_initialize_connects_to_address(cluster):
     cluster.partition({1, 3}, {2})
     async with Quorum.initialize(address=cluster.address(2)) as quorum:
         await quorum.trackstart()
-        assert (await anext(quorum.events())).members == (2,)
+        with fail_after(DEADLINE):
+            assert (await anext(quorum.events())).members == (2,)
 
 
 async def test_server_uids_rejects_other_user(cluster):
@@ -133,6 +138,14 @@ async def test_trackstop_ends_events(cluster):
 
 
 # --- the two models ---
+
+
+async def test_corosync_2_has_only_model_0(cluster):
+    cluster._node(2).icmap.put(COROSYNC_2_KEY, Key.of(ValueType.UINT32, 0))
+    quorum = await cluster.connect_quorum(2, model=0)
+    assert await quorum.getquorate()
+    with pytest.raises(NotSupported, match=r"model 1 requires corosync 3\.1\.0"):
+        await cluster.connect_quorum(2, model=1)
 
 
 @both_transports

@@ -9,7 +9,7 @@ import select
 import pytest
 
 import votequorum_ipc
-from harness.backends import TASKS, all_backends, settled, task_group
+from harness.backends import TASKS, all_backends, fail_after, settled, task_group
 from harness.waiting import DEADLINE, eventually
 from tests.daemon.events import delivered
 from tests.daemon.routes import respond_with
@@ -213,7 +213,9 @@ async def test_vote_changes_are_visible_on_other_nodes(cluster):
 async def test_trackstart_sends_state_and_changes(cluster):
     vq = await cluster.connect(2)
     await vq.trackstart()
-    nodelist, quorum = await anext(vq.events()), await anext(vq.events())
+    with fail_after(DEADLINE):
+        nodelist = await anext(vq.events())
+        quorum = await anext(vq.events())
     assert (nodelist.context, nodelist.members) == (0, (1, 2, 3))
     assert quorum.quorate is True
     cluster.kill(1, 3)
