@@ -93,6 +93,13 @@ def all_backends(
     return decorate
 
 
+with_tasks = all_backends(without={"blocking": TASKS})
+"""Run a test that needs concurrent tasks under trio and asyncio."""
+
+in_each_loop = all_backends(without={"blocking": TASKS}, uvloop=True)
+"""Like `with_tasks`, and also under uvloop."""
+
+
 class TaskGroup(Protocol):
     """The common interface of trio's nursery and asyncio's task group."""
 

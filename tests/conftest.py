@@ -7,10 +7,12 @@ Use these unless the test is about corosync itself. Default addresses reach the 
   any_many_votes_daemon       as `any_daemon`, on a node with `MANY_VOTES` votes: to change expected votes
   every_daemon                the simulator and corosync, both with each transport: to test the transports
 
-These are simulated clusters, for this test alone. Clients need `address=cluster.address(node)`:
+These are simulated clusters. Clients need `address=cluster.address(node)`:
 
   cluster                     three nodes with a vote each, in the test's trio loop
   pair                        two nodes and a quorum device with one vote, in the test's trio loop
+  threaded_cluster            as `cluster`, in another thread: for asyncio, blocking calls and subprocesses
+  threaded_pair, module_pair  as `pair`, in another thread; the tests of a module share `module_pair`
 
 These need a real corosync, and give the test the marker `corosync`:
 
@@ -64,7 +66,13 @@ from harness.skipping import require_real_root, skip_unavailable, write_summary
 from harness.switch import SwitchError
 from harness.waiting import DEADLINE
 from votequorum_ipc.daemon.server import TRANSPORTS
-from votequorum_ipc.testing import DeviceConfig, SimulatedCluster, simulated_cluster
+from votequorum_ipc.testing import (
+    DeviceConfig,
+    SimulatedCluster,
+    SimulatedClusterProxy,
+    simulated_cluster,
+    simulated_cluster_in_thread,
+)
 from votequorum_ipc.types import TransportName
 
 StartDaemon = Callable[[Config], Daemon]
@@ -322,6 +330,27 @@ async def cluster(cluster_transport: TransportName) -> AsyncIterator[SimulatedCl
 async def pair(cluster_transport: TransportName) -> AsyncIterator[SimulatedCluster]:
     """Two simulated nodes, whose configuration allows a quorum device with one vote."""
     async with simulated_cluster(2, transport=cluster_transport, device=DeviceConfig(votes=1)) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def threaded_cluster() -> Iterator[SimulatedClusterProxy]:
+    """Like `cluster`, but in another thread."""
+    with simulated_cluster_in_thread(3) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def threaded_pair() -> Iterator[SimulatedClusterProxy]:
+    """Like `pair`, but in another thread."""
+    with simulated_cluster_in_thread(2, device=DeviceConfig(votes=1)) as cluster:
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def module_pair() -> Iterator[SimulatedClusterProxy]:
+    """Like `threaded_pair`, but shared by the tests of a module."""
+    with simulated_cluster_in_thread(2, device=DeviceConfig(votes=1)) as cluster:
         yield cluster
 
 

@@ -8,7 +8,7 @@ memberships have formed.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Literal
+from typing import Any
 
 import pytest
 import trio
@@ -20,8 +20,8 @@ from harness.waiting import eventually
 from tests.against_corosync.simulator import as_model, each_transport, served
 from tests.conftest import StartDaemon
 from votequorum_ipc.cluster import ClusterConfig
+from votequorum_ipc.types import TransportName
 
-Transport = Literal["shm", "socket"]
 Results = list[Any]
 Script = Callable[[], Results]
 
@@ -41,7 +41,7 @@ def in_host(host: Host, script: Script) -> Results:
 
 
 async def run_on_both(
-    start_daemon: StartDaemon, host: Host, config: Config, transport: Transport, script: Script
+    start_daemon: StartDaemon, host: Host, config: Config, transport: TransportName, script: Script
 ) -> tuple[Results, Results]:
     """Return a script's results from the simulator and from a real daemon."""
     real = start_daemon(config)
@@ -176,7 +176,7 @@ SCRIPTS = [
 @each_transport
 @pytest.mark.parametrize(("config", "script"), SCRIPTS)
 async def test_c_clients_get_same_results_from_simulator(
-    start_daemon: StartDaemon, host: Host, config: Config, script: Script, transport: Transport
+    start_daemon: StartDaemon, host: Host, config: Config, script: Script, transport: TransportName
 ) -> None:
     ours, theirs = await run_on_both(start_daemon, host, config, transport, script)
     assert ours == theirs
@@ -191,13 +191,13 @@ def connected(number: int) -> Results:
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-async def test_simulator_serves_many_c_clients(host: Host, transport: Transport) -> None:
+async def test_simulator_serves_many_c_clients(host: Host, transport: TransportName) -> None:
     async with served(ClusterConfig.of(3), transport):
         assert set(await trio.to_thread.run_sync(in_host, host, lambda: connected(10))) == {CS_OK}
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-async def test_events_are_in_order_after_partition(host: Host, transport: Transport) -> None:
+async def test_events_are_in_order_after_partition(host: Host, transport: TransportName) -> None:
     """C clients receive the events of a partition in the same order as from a real cluster."""
 
     def start() -> tuple[CVotequorum, CQuorum]:

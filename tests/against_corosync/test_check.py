@@ -11,12 +11,12 @@ from pathlib import Path
 
 import pytest
 
-from harness.skipping import skip_unavailable
 from votequorum_ipc.check import Bounds, DeviceKind, check
 from votequorum_ipc.check.scenario import depends_on_message_order
-from votequorum_ipc.check.vqsim_process import why_unavailable
 from votequorum_ipc.cli.check.counterexamples import confirm
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig, TieBreaker
+
+pytestmark = pytest.mark.usefixtures("vqsim_available")
 
 LOWEST = TieBreaker.LOWEST
 DEVICE = DeviceConfig(votes=1)
@@ -34,13 +34,6 @@ CONFIGS: dict[str, tuple[ClusterConfig, DeviceKind | None, int | None]] = {
     "a careless device": (ClusterConfig.of(2, device=DEVICE), DeviceKind.CARELESS, None),
     "too many expected": (ClusterConfig.of(3, expected_votes=7), None, None),
 }
-
-
-@pytest.fixture(scope="module", autouse=True)
-def vqsim_available() -> None:
-    """Skip the test if vqsim is unavailable, or fail if vqsim is required."""
-    if reason := why_unavailable():
-        skip_unavailable(f"corosync-vqsim: {reason}")
 
 
 @pytest.mark.parametrize(

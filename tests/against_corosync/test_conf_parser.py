@@ -8,29 +8,27 @@ from __future__ import annotations
 
 import contextlib
 import re
-from collections.abc import Iterator
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from harness import installation
 from votequorum_ipc.cluster import Cluster, ConfigurationError, GetInfo, Response, ServiceKind
 from votequorum_ipc.cluster.corosync_conf import CorosyncConf, parse_corosync_conf
 from votequorum_ipc.cluster.corosync_conf.keys import ParsedFile
 from votequorum_ipc.cluster.corosync_conf.nodes import read_nodes
+from votequorum_ipc.cluster.corosync_conf.releases import REFERENCE
 from votequorum_ipc.cluster.corosync_conf.totem import check_totem
 from votequorum_ipc.types import NodeInfo
 
 from .edited_files import EDITS, FILES, SAVED_AS, Edit, edited
-from .real_parser import ADDRESSES, NAMES, RealParser, real_parser
+from .real_parser import ADDRESSES, NAMES, RealParser
 
 UNRESOLVED = re.compile(
     r"(failed to parse node|An IPV6 network requires .* for) address '[a-zA-Z][\w-]*'|is not found in /etc/"
 )
 """Errors for an unknown host, user or group. They may hide a later error that our parser reports."""
 DUPLICATE_NODEID = re.compile(r"Nodeid \d+ appears twice")
-REFERENCE = (3, 1, 7)
 FIGURES = ("node_expected_votes", "quorum", "flags")
 
 HOST_DEPENDENT_ERRORS = {
@@ -50,31 +48,23 @@ files = st.builds(
 )
 
 
-@pytest.fixture(scope="module")
-def corosync(real_corosync: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealParser]:
-    if installation.version() != REFERENCE:
-        pytest.skip("the parser is compared with corosync 3.1.7 only; other releases parse differently")
-    with real_parser(tmp_path_factory.mktemp("reader")) as reader:
-        yield reader
-
-
 @pytest.mark.parametrize("file", range(len(FILES)))
-def test_sample_files_are_parsed_like_corosync(file: int, corosync: RealParser) -> None:
+def test_sample_files_are_parsed_like_corosync(file: int, reference_parser: RealParser) -> None:
     content = edited(file, [])
-    assert not corosync.read(content).refusal
-    check(content, corosync)
+    assert not reference_parser.read(content).refusal
+    check(content, reference_parser)
 
 
-def test_file_cannot_raise_priority(corosync: RealParser) -> None:
-    assert not corosync.read(edited(0, []) + b"logging {\nto_stderr: yes\n}\n").refusal
-    assert "Could not set SCHED_RR" in corosync.log_text()
+def test_file_cannot_raise_priority(reference_parser: RealParser) -> None:
+    assert not reference_parser.read(edited(0, []) + b"logging {\nto_stderr: yes\n}\n").refusal
+    assert "Could not set SCHED_RR" in reference_parser.log_text()
 
 
-def test_node_with_zero_address_never_joins(corosync: RealParser) -> None:
+def test_node_with_zero_address_never_joins(reference_parser: RealParser) -> None:
     """The node id derived from 0.0.0.0 is 0, so the node never joins."""
     content = edited(1, []).replace(b"ring0_addr: 10.77.0.2", b"ring0_addr: 0.0.0.0")
     assert len(parse_corosync_conf(content).absent) == 1
-    check(content, corosync)
+    check(content, reference_parser)
 
 
 @pytest.mark.parametrize(
@@ -86,47 +76,47 @@ def test_node_with_zero_address_never_joins(corosync: RealParser) -> None:
         ["token: 4294967295", "token_coefficient: 3001"],
     ],
 )
-def test_token_timeout_wraps_at_32_bits(timers: list[str], corosync: RealParser) -> None:
+def test_token_timeout_wraps_at_32_bits(timers: list[str], reference_parser: RealParser) -> None:
     """With three nodes, corosync adds the coefficient to the token timeout in 32 bits."""
     content = edited(2, []) + "\n".join(["", "totem {", *timers, "}", ""]).encode()
     assert len(parse_corosync_conf(edited(2, [])).cluster.nodes) == 3
-    check(content, corosync)
+    check(content, reference_parser)
 
 
 @pytest.mark.parametrize("votes", [2**32 - 2, 2**32 - 1])
-def test_sum_of_votes_wraps_at_32_bits(votes: int, corosync: RealParser) -> None:
+def test_sum_of_votes_wraps_at_32_bits(votes: int, reference_parser: RealParser) -> None:
     content = edited(2, []).replace(b"quorum_votes: 2", b"quorum_votes: %d" % votes)
     assert votes in [node.votes for node in parse_corosync_conf(content).cluster.nodes]
-    check(content, corosync)
+    check(content, reference_parser)
 
 
-def test_several_duplicate_nodeids(corosync: RealParser) -> None:
+def test_several_duplicate_nodeids(reference_parser: RealParser) -> None:
     content = edited(0, [("repeat a section", 11, 1)] * 2)
-    assert "appears twice" in corosync.read(content).refusal
-    check(content, corosync)
+    assert "appears twice" in reference_parser.read(content).refusal
+    check(content, reference_parser)
 
 
-def test_host_has_no_listed_address(corosync: RealParser) -> None:
+def test_host_has_no_listed_address(reference_parser: RealParser) -> None:
     """corosync rejects the file here, but would accept it on one of the listed nodes."""
     content = edited(0, []).replace(b"10.77.0.", b"10.78.0.")
-    assert "No valid name found" in corosync.read(content).refusal
-    check(content, corosync)
+    assert "No valid name found" in reference_parser.read(content).refusal
+    check(content, reference_parser)
 
 
 @pytest.mark.parametrize("first_address", [b"10.77.0.1", b"10.78.0.1", b"0", b"10.77.0.1/24"])
-def test_nodes_fail_with_different_errors(first_address: bytes, corosync: RealParser) -> None:
+def test_nodes_fail_with_different_errors(first_address: bytes, reference_parser: RealParser) -> None:
     """corosync runs as the second node if its host doesn't have the address of the first."""
     content = edited(0, []).replace(b"10.77.0.1", first_address).replace(b"nodeid: 2", b"nodeid: 0")
-    assert "requires an explicit nodeid" in corosync.read(content).refusal
-    check(content, corosync)
+    assert "requires an explicit nodeid" in reference_parser.read(content).refusal
+    check(content, reference_parser)
 
 
 @pytest.mark.parametrize(
     "key", ["totem.transport", "totem.link_mode", "totem.keyfile", "totem.secauth", "system.state_dir"]
 )
-def test_empty_value_is_not_the_default(key: str, corosync: RealParser) -> None:
+def test_empty_value_is_not_the_default(key: str, reference_parser: RealParser) -> None:
     section, name = key.split(".")
-    check(edited(0, []) + f"{section} {{\n{name}:\n}}\n".encode(), corosync)
+    check(edited(0, []) + f"{section} {{\n{name}:\n}}\n".encode(), reference_parser)
 
 
 @pytest.mark.parametrize(
@@ -139,31 +129,31 @@ def test_empty_value_is_not_the_default(key: str, corosync: RealParser) -> None:
     ],
     ids=["no valid address", "two local nodes", "unknown host", "unknown user"],
 )
-def test_first_error_depends_on_the_host(file: int, edits: list[Edit], corosync: RealParser) -> None:
+def test_first_error_depends_on_the_host(file: int, edits: list[Edit], reference_parser: RealParser) -> None:
     content = edited(file, edits)
-    assert corosync.read(content).refusal
-    check(content, corosync)
+    assert reference_parser.read(content).refusal
+    check(content, reference_parser)
 
 
-def test_udp_node_has_an_extra_link(corosync: RealParser) -> None:
+def test_udp_node_has_an_extra_link(reference_parser: RealParser) -> None:
     content = edited(3, []).replace(b"nodeid: 4", b"nodeid: 4\nring1_addr: 10.77.1.4")
-    assert "No multicast address" in corosync.read(content).refusal
-    check(content, corosync)
+    assert "No multicast address" in reference_parser.read(content).refusal
+    check(content, reference_parser)
 
 
 @pytest.mark.extended
 @settings(max_examples=20, derandomize=True)
 @given(files)
-def test_fuzzed_files_are_parsed_like_corosync(corosync: RealParser, content: bytes) -> None:
-    check(content, corosync)
+def test_fuzzed_files_are_parsed_like_corosync(reference_parser: RealParser, content: bytes) -> None:
+    check(content, reference_parser)
 
 
 @pytest.mark.thorough
 @pytest.mark.timeout(1800)
 @settings(max_examples=1000)
 @given(files)
-def test_long_parser_fuzz_run_matches_corosync(corosync: RealParser, content: bytes) -> None:
-    check(content, corosync)
+def test_long_parser_fuzz_run_matches_corosync(reference_parser: RealParser, content: bytes) -> None:
+    check(content, reference_parser)
 
 
 def check(content: bytes, corosync: RealParser) -> None:
@@ -254,8 +244,8 @@ def figures(conf: CorosyncConf, nodeid: int) -> tuple[int, int, int]:
     return answer.value.node_expected_votes, answer.value.quorum, int(answer.value.flags)
 
 
-def test_duplicate_logger_key_keeps_first_value(corosync: RealParser) -> None:
+def test_duplicate_logger_key_keeps_first_value(reference_parser: RealParser) -> None:
     logger = "logging {\nlogging_daemon {\nname: corosync\nsubsys: QUORUM\ndebug: off\ndebug: maybe\n}\n}\n"
     content = edited(0, []) + logger.encode()
     assert parse_corosync_conf(content).keys["logging.logger_subsys.QUORUM.debug"] == "off"
-    check(content, corosync)
+    check(content, reference_parser)

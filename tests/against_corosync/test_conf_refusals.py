@@ -4,12 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from harness import installation
 from votequorum_ipc.cluster import ConfigurationError
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
-from votequorum_ipc.cluster.corosync_conf.releases import REFERENCE
-
-from .real_parser import real_parser
 
 ONE = ("nodeid: 1", "name: one", "ring0_addr: 10.77.0.1")
 TWO = ("nodeid: 2", "name: two", "ring0_addr: 10.78.0.2")
@@ -91,33 +87,25 @@ ACCEPTED = {
 }
 
 
-@pytest.fixture(scope="module")
-def corosync(real_corosync, tmp_path_factory):
-    if installation.version() != REFERENCE:
-        pytest.skip("the parser is compared with corosync 3.1.7 only; other releases parse differently")
-    with real_parser(tmp_path_factory.mktemp("reader")) as reader:
-        yield reader
-
-
 @pytest.mark.parametrize("name", REFUSED)
-def test_refusal_has_corosyncs_reason(name, corosync):
-    refusal = corosync.read(REFUSED[name]).refusal
+def test_refusal_has_corosyncs_reason(name, reference_parser):
+    refusal = reference_parser.read(REFUSED[name]).refusal
     with pytest.raises(ConfigurationError) as raised:
         parse_corosync_conf(REFUSED[name])
     assert raised.value.reason in refusal
 
 
-def test_multicast_node_without_address_is_absent(corosync):
+def test_multicast_node_without_address_is_absent(reference_parser):
     """The file is valid on the other node."""
     content = conf(UDP, nodes=[("nodeid: 1", "name: 10.77.0.1"), TWO])
     reason = "No multicast address specified for interface 0"
-    assert reason in corosync.read(content).refusal
+    assert reason in reference_parser.read(content).refusal
     parsed = parse_corosync_conf(content)
     assert parsed.absent == (1,)
     assert reason in parsed.warnings[0]
 
 
 @pytest.mark.parametrize("name", ACCEPTED)
-def test_borderline_file_is_accepted(name, corosync):
-    assert corosync.read(ACCEPTED[name]).refusal == ""
+def test_borderline_file_is_accepted(name, reference_parser):
+    assert reference_parser.read(ACCEPTED[name]).refusal == ""
     assert parse_corosync_conf(ACCEPTED[name]).absent == ()

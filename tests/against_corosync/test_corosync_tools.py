@@ -9,7 +9,6 @@ import subprocess
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Literal
 
 import pytest
 import trio
@@ -33,8 +32,7 @@ from tests.against_corosync.simulator import (
 from tests.conftest import StartCluster, StartDaemon
 from votequorum_ipc import NodelistNotification, TrackFlags, Votequorum
 from votequorum_ipc.daemon import AccessRule, Simulation
-
-Transport = Literal["shm", "socket"]
+from votequorum_ipc.types import TransportName
 
 QUORUMTOOL = "corosync-quorumtool"
 CMAPCTL = "corosync-cmapctl"
@@ -172,7 +170,7 @@ async def compare_settled(real: Daemon, ours: Host, *commands: Argv) -> None:
     ids=["plain", "two_node", "tie_breaker", "last_man_standing", "device"],
 )
 async def test_tool_output_on_simulator_matches_real_corosync(
-    start_daemon: StartDaemon, host: Host, config: Config, transport: Transport
+    start_daemon: StartDaemon, host: Host, config: Config, transport: TransportName
 ) -> None:
     """The output is compared before and after each change to the votes."""
     config = replace(config, transport=transport, knet=True)
@@ -187,7 +185,7 @@ async def test_tool_output_on_simulator_matches_real_corosync(
 
 @each_transport
 async def test_simulated_cmap_changes_match_corosync(
-    start_daemon: StartDaemon, host: Host, transport: Transport
+    start_daemon: StartDaemon, host: Host, transport: TransportName
 ) -> None:
     """The tools print the same output for key writes and for a reload."""
     config = Config(transport=transport)
@@ -197,7 +195,9 @@ async def test_simulated_cmap_changes_match_corosync(
 
 
 @each_transport
-async def test_cfgtool_shuts_down_node(start_daemon: StartDaemon, host: Host, transport: Transport) -> None:
+async def test_cfgtool_shuts_down_node(
+    start_daemon: StartDaemon, host: Host, transport: TransportName
+) -> None:
     config = Config(transport=transport)
     real = start_daemon(config)
     async with served(as_model(config), transport) as simulation:
@@ -208,7 +208,7 @@ async def test_cfgtool_shuts_down_node(start_daemon: StartDaemon, host: Host, tr
 
 @each_transport
 async def test_simulated_qdevice_matches_corosync(
-    start_daemon: StartDaemon, host: Host, transport: Transport
+    start_daemon: StartDaemon, host: Host, transport: TransportName
 ) -> None:
     config = Config(device=Device(votes=1), transport=transport)
     real = start_daemon(config)
@@ -241,7 +241,7 @@ async def test_simulated_qdevice_matches_corosync(
 @pytest.mark.extended
 @each_transport
 async def test_simulated_partition_matches_corosync(
-    start_cluster: StartCluster, host: Host, transport: Transport
+    start_cluster: StartCluster, host: Host, transport: TransportName
 ) -> None:
     real = start_cluster(Config(nodes=(Node(1), Node(2), Node(3, votes=2)), transport=transport, knet=True))
     async with served(as_model(real[1].config), transport) as simulation:
@@ -371,7 +371,7 @@ async def test_cmapctl_tracks_changes(host: Host) -> None:
 )
 @pytest.mark.real_root
 async def test_only_listed_uid_or_gid_can_connect(
-    host: Host, transport: Transport, access: AccessRule, allowed: bool
+    host: Host, transport: TransportName, access: AccessRule, allowed: bool
 ) -> None:
     """Another user may connect only if the configuration lists its uid or gid."""
     async with served(as_model(Config()), transport, access=access):

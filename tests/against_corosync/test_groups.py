@@ -10,7 +10,7 @@ from __future__ import annotations
 import contextlib
 import os
 from collections.abc import AsyncIterator
-from typing import Any, Literal
+from typing import Any
 
 import pytest
 import trio
@@ -24,13 +24,12 @@ from tests.conftest import StartDaemon
 from votequorum_ipc import CpgReason
 from votequorum_ipc.cluster import ClusterConfig
 from votequorum_ipc.ipc import Connection, connect
+from votequorum_ipc.types import TransportName
 from votequorum_ipc.wire import SERVICES, Kind, message_id, reply_error
 from votequorum_ipc.wire import cpg as wire
 
 EVENTS = {each.id: each for each in SERVICES["cpg"] if each.kind is Kind.EVENT}
 RESPONSES = {each.id: each for each in SERVICES["cpg"] if each.kind is Kind.RESPONSE}
-
-Transport = Literal["shm", "socket"]
 
 
 class Actor:
@@ -170,7 +169,7 @@ SCENARIOS = {each.__name__: each for each in (members_come_and_go, fragments, it
 @each_transport
 @pytest.mark.parametrize("name", SCENARIOS)
 async def test_cpg_scenario_matches_corosync(
-    start_daemon: StartDaemon, host: Host, name: str, transport: Transport
+    start_daemon: StartDaemon, host: Host, name: str, transport: TransportName
 ) -> None:
     config = Config(nodes=(Node(1),), transport=transport)
     with trio.fail_after(DEADLINE):
@@ -184,7 +183,7 @@ async def test_cpg_scenario_matches_corosync(
 
 @each_transport
 async def test_cpgtool_output_is_the_same_on_simulator(
-    start_daemon: StartDaemon, host: Host, transport: Transport
+    start_daemon: StartDaemon, host: Host, transport: TransportName
 ) -> None:
     config = Config(nodes=(Node(1),), transport=transport)
 
@@ -209,7 +208,7 @@ async def test_cpgtool_output_is_the_same_on_simulator(
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-async def test_libcpg_works_with_the_simulator(host: Host, transport: Transport) -> None:
+async def test_libcpg_works_with_the_simulator(host: Host, transport: TransportName) -> None:
     message = bytes(range(256)) * (3 << 12)
 
     def in_c() -> list[Any]:

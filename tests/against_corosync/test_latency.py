@@ -13,6 +13,7 @@ from harness.daemon import Daemon
 from harness.waiting import DEADLINE
 from tests.against_corosync.simulator import as_model, served
 from tests.conftest import StartDaemon
+from tests.daemon.hostile import GETINFO
 from votequorum_ipc import CsError, CsErrorCode, Votequorum
 from votequorum_ipc.cluster import Latency
 from votequorum_ipc.ipc import connect
@@ -72,7 +73,6 @@ async def until_device_name(handle: Votequorum, name: str) -> None:
             await trio.sleep(0.001)
 
 
-GETINFO = wire.GETINFO.encode(nodeid=0)
 _ANSWER_SIZE = 512
 """A size in bytes that is larger than any response in these tests."""
 

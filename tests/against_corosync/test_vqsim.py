@@ -9,9 +9,7 @@ from __future__ import annotations
 import pytest
 from hypothesis import HealthCheck, given, settings
 
-from harness.skipping import skip_unavailable
 from harness.vqsim import Vqsim
-from votequorum_ipc.check.vqsim_process import why_unavailable
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig, NodeConfig, TieBreaker
 from votequorum_ipc.strategies.clusters import starts
 
@@ -32,16 +30,9 @@ from .scenarios import (
     scenarios,
 )
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [pytest.mark.timeout(300), pytest.mark.usefixtures("vqsim_available")]
 
 DEVICE = DeviceConfig(votes=1, timeout=DEVICE_TIMEOUT, sync_timeout=DEVICE_SYNC_TIMEOUT)
-
-
-@pytest.fixture(scope="module", autouse=True)
-def vqsim_available() -> None:
-    """Skip the test if vqsim is unavailable, or fail if vqsim is required."""
-    if reason := why_unavailable():
-        skip_unavailable(f"corosync-vqsim: {reason}")
 
 
 def all_up(config: ClusterConfig, *steps: Step) -> Scenario:

@@ -10,7 +10,6 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 from typing import Any, get_type_hints
 from unittest import mock
 
@@ -22,6 +21,7 @@ from harness.backends import LOOPS_IMPORTED, WATCH_IMPORTS, BlockingClock
 from harness.config import MANY_VOTES
 from harness.daemon import Daemon
 from harness.waiting import DEADLINE, eventually
+from tests import ROOT
 from tests.conftest import AnyDaemon
 from tests.ipc.signals import signal_while_waiting
 from tests.support import assert_no_leaks
@@ -43,8 +43,6 @@ from votequorum_ipc._runtime.backend import move_on_after
 from votequorum_ipc.blocking import Cfg, Cmap, Cpg, Quorum, Votequorum
 from votequorum_ipc.blocking.handle import Handle
 from votequorum_ipc.cmap import TrackType
-
-ROOT = Path(__file__).parents[2]
 
 
 @pytest.fixture

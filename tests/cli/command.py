@@ -21,12 +21,12 @@ from typing import IO, Any, Self
 
 from harness.daemon import Daemon
 from harness.host import ROOT, Host
+from harness.skipping import NOBODY
 from harness.waiting import DEADLINE, DeadlineError, eventually
 
 from .forkserver import ForkServer, Started
 
 COMMAND = [sys.executable, "-m", "votequorum_ipc"]
-NOBODY = 65534
 _AS_NOBODY = f"""
 import importlib, os, sys
 from votequorum_ipc.cli import app, main

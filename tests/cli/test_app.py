@@ -24,13 +24,14 @@ from harness.backends import LOOPS_IMPORTED, WATCH_IMPORTS
 from harness.config import Config
 from harness.daemon import Daemon
 from harness.host import ROOT
+from harness.skipping import NOBODY
 from harness.waiting import DEADLINE
 from tests.conftest import StartDaemon
 from votequorum_ipc.cli.app import COMMANDS, app
 from votequorum_ipc.cli.common import json_text, printable
 from votequorum_ipc.testing import ClusterConfig, NodeConfig, simulated_cluster_in_thread
 
-from .command import COMMAND, ENVIRONMENT, NOBODY, Result, as_nobody, run_cli, start, votequorum_ipc
+from .command import COMMAND, ENVIRONMENT, Result, as_nobody, run_cli, start, votequorum_ipc
 
 ALL = ["status", "monitor", "setexpected", "setvotes"]
 

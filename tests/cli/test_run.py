@@ -8,7 +8,6 @@ import shutil
 import signal
 import socket
 import subprocess
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -28,32 +27,26 @@ def supervisor(run: Run) -> int:
     return int(Path(f"/proc/{pid}/task/{pid}/children").read_text())
 
 
-@pytest.fixture
-def cluster() -> Iterator[SimulatedClusterProxy]:
-    with simulated_cluster_in_thread(nodes=3) as cluster:
-        yield cluster
-
-
-def test_command_runs_only_with_quorum(cluster: SimulatedClusterProxy) -> None:
-    cluster.partition({1}, {2, 3})
-    with Run(cluster.address(1), "--", "sh", "-c", "echo works; exec sleep 1000") as run:
+def test_command_runs_only_with_quorum(threaded_cluster: SimulatedClusterProxy) -> None:
+    threaded_cluster.partition({1}, {2, 3})
+    with Run(threaded_cluster.address(1), "--", "sh", "-c", "echo works; exec sleep 1000") as run:
         assert "1 of 3 votes is present" in run.wait_for_log("waits: no quorum")
         for _ in range(2):
-            cluster.heal()
+            threaded_cluster.heal()
             run.wait_for_log("sh starts: this node has quorum")
             run.expect_stdout("works")
-            cluster.partition({1}, {2, 3})
+            threaded_cluster.partition({1}, {2, 3})
             run.wait_for_log("sh stops: no quorum")
             run.wait_for_log("waits: no quorum")
 
 
-def test_command_ignoring_sigterm_is_killed(cluster: SimulatedClusterProxy) -> None:
+def test_command_ignoring_sigterm_is_killed(threaded_cluster: SimulatedClusterProxy) -> None:
     script = f"echo $$; {IGNORES_SIGTERM}"
-    with Run(cluster.address(1), "--stop-within", "0.2", "--", "sh", "-c", script) as run:
+    with Run(threaded_cluster.address(1), "--stop-within", "0.2", "--", "sh", "-c", script) as run:
         assert run.process.stdout
         leader = int(run.process.stdout.readline())
         run.expect_stdout("child")
-        cluster.partition({1}, {2, 3})
+        threaded_cluster.partition({1}, {2, 3})
         run.wait_for_log("waits: ")
         with pytest.raises(ProcessLookupError):
             os.kill(leader, 0)
@@ -64,11 +57,11 @@ def test_command_ignoring_sigterm_is_killed(cluster: SimulatedClusterProxy) -> N
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "stopped"])
 def test_command_stops_if_wrapper_dies_or_hangs(
-    cluster: SimulatedClusterProxy, number: signal.Signals
+    threaded_cluster: SimulatedClusterProxy, number: signal.Signals
 ) -> None:
-    shorten_timeouts(cluster)
+    shorten_timeouts(threaded_cluster)
     options = ["--stop-within", "2", "--cleanup", "echo cleaned"]
-    with Run(cluster.address(1), *options, "--", "sh", "-c", IGNORES_SIGTERM) as run:
+    with Run(threaded_cluster.address(1), *options, "--", "sh", "-c", IGNORES_SIGTERM) as run:
         run.expect_stdout("child")
         run.send(number)
         run.expect_stdout("cleaned")
@@ -83,36 +76,36 @@ def test_command_stops_if_wrapper_dies_or_hangs(
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "stopped"])
 def test_child_is_killed_if_its_supervisor_dies(
-    cluster: SimulatedClusterProxy, number: signal.Signals
+    threaded_cluster: SimulatedClusterProxy, number: signal.Signals
 ) -> None:
     options = ["--stop-within", "1", "--cleanup", "echo cleaned"]
-    with Run(cluster.address(1), *options, "--", "sh", "-c", IGNORES_SIGTERM) as run:
+    with Run(threaded_cluster.address(1), *options, "--", "sh", "-c", IGNORES_SIGTERM) as run:
         run.expect_stdout("child")
         os.kill(supervisor(run), number)
-        cluster.partition({1}, {2, 3})
+        threaded_cluster.partition({1}, {2, 3})
         assert (run.remaining_stdout(), run.exit_code()) == ("cleaned\n", 125)
 
 
-def test_corosync_restart_does_not_stop_command(cluster: SimulatedClusterProxy) -> None:
-    with Run(cluster.address(1), "--", "sh", "-c", "echo works; exec sleep 1000") as run:
+def test_corosync_restart_does_not_stop_command(threaded_cluster: SimulatedClusterProxy) -> None:
+    with Run(threaded_cluster.address(1), "--", "sh", "-c", "echo works; exec sleep 1000") as run:
         run.expect_stdout("works")
-        cluster.kill(1)
+        threaded_cluster.kill(1)
         run.wait_for_log("sh continues: quorum is unknown")
         # Right after corosync starts, the node is the only member of its partition.
-        cluster.up(1, groups=[{1}, {2, 3}])
+        threaded_cluster.up(1, groups=[{1}, {2, 3}])
         run.wait_for_log("sh continues: no quorum")
-        cluster.heal()
+        threaded_cluster.heal()
         run.wait_for_log("sh continues: this node has quorum")
         run.send(signal.SIGTERM)
         assert (run.remaining_stdout(), run.exit_code()) == ("", 128 + signal.SIGTERM)
 
 
 @pytest.mark.extended
-def test_command_stops_if_corosync_stays_down(cluster: SimulatedClusterProxy) -> None:
-    shorten_timeouts(cluster)
-    with Run(cluster.address(1), "--", "sleep", "1000") as run:
+def test_command_stops_if_corosync_stays_down(threaded_cluster: SimulatedClusterProxy) -> None:
+    shorten_timeouts(threaded_cluster)
+    with Run(threaded_cluster.address(1), "--", "sleep", "1000") as run:
         run.wait_for_log("sleep starts")
-        cluster.kill(1)
+        threaded_cluster.kill(1)
         run.wait_for_log("sleep stops: ")
         run.wait_for_log("waits: quorum is unknown")
 
@@ -128,20 +121,22 @@ def test_command_stops_if_corosync_stays_down(cluster: SimulatedClusterProxy) ->
     ],
     ids=["its own", "a signal", "not executable", "not found", "success"],
 )
-def test_exit_status_is_propagated(cluster, monkeypatch, command, code):
+def test_exit_status_is_propagated(threaded_cluster, monkeypatch, command, code):
     # As with env(1), an inaccessible directory in PATH would turn 127 into 126.
     monkeypatch.setitem(ENVIRONMENT, "PATH", os.defpath)
-    assert run_cli("run", "--address", cluster.address(1), *command).returncode == code
+    assert run_cli("run", "--address", threaded_cluster.address(1), *command).returncode == code
 
 
-def test_orphaned_children_are_terminated(cluster: SimulatedClusterProxy) -> None:
-    done = run_cli("run", "--address", cluster.address(1), "sh", "-c", "setsid sleep 1000 & echo works")
+def test_orphaned_children_are_terminated(threaded_cluster: SimulatedClusterProxy) -> None:
+    done = run_cli(
+        "run", "--address", threaded_cluster.address(1), "sh", "-c", "setsid sleep 1000 & echo works"
+    )
     assert (done.stdout, done.returncode) == ("works\n", 0)
     assert "sh exited with status 0; terminated 1 of its child processes" in done.stderr
 
 
-def test_failed_cleanup_exits_125(cluster: SimulatedClusterProxy) -> None:
-    done = run_cli("run", "--address", cluster.address(1), "--cleanup", "exit 4", "true")
+def test_failed_cleanup_exits_125(threaded_cluster: SimulatedClusterProxy) -> None:
+    done = run_cli("run", "--address", threaded_cluster.address(1), "--cleanup", "exit 4", "true")
     assert "exit status 4" in done.stderr
     assert done.returncode == 125
 
@@ -149,21 +144,25 @@ def test_failed_cleanup_exits_125(cluster: SimulatedClusterProxy) -> None:
 @pytest.mark.parametrize(
     "lock", [(), pytest.param(("--lock", "name"), marks=pytest.mark.extended)], ids=["no_lock", "lock"]
 )
-def test_failed_cleanup_on_sigterm_exits_125(cluster: SimulatedClusterProxy, lock: tuple[str, ...]) -> None:
-    shorten_timeouts(cluster)
+def test_failed_cleanup_on_sigterm_exits_125(
+    threaded_cluster: SimulatedClusterProxy, lock: tuple[str, ...]
+) -> None:
+    shorten_timeouts(threaded_cluster)
     options = [*lock, "--stop-within", "1", "--cleanup", "exit 4"]
-    with Run(cluster.address(1), *options, "--", "sh", "-c", "echo works; exec sleep 1000") as run:
+    with Run(threaded_cluster.address(1), *options, "--", "sh", "-c", "echo works; exec sleep 1000") as run:
         run.expect_stdout("works")
         run.send(signal.SIGTERM)
         assert "cleanup" in run.wait_for_log("exit status 4")
         assert run.exit_code() == 125
 
 
-def test_second_sigterm_hides_no_failed_cleanup(cluster: SimulatedClusterProxy, tmp_path: Path) -> None:
+def test_second_sigterm_hides_no_failed_cleanup(
+    threaded_cluster: SimulatedClusterProxy, tmp_path: Path
+) -> None:
     gate = tmp_path / "gate"
     cleanup = f"echo cleaning; until [ -e {gate} ]; do sleep 0.01; done; exit 4"
     with Run(
-        cluster.address(1), "--cleanup", cleanup, "--", "sh", "-c", "echo works; exec sleep 1000"
+        threaded_cluster.address(1), "--cleanup", cleanup, "--", "sh", "-c", "echo works; exec sleep 1000"
     ) as run:
         run.expect_stdout("works")
         run.send(signal.SIGTERM)
@@ -173,7 +172,7 @@ def test_second_sigterm_hides_no_failed_cleanup(cluster: SimulatedClusterProxy, 
         assert run.exit_code() == 125
 
 
-def test_blocked_sigterm_is_not_inherited(cluster: SimulatedClusterProxy) -> None:
+def test_blocked_sigterm_is_not_inherited(threaded_cluster: SimulatedClusterProxy) -> None:
     """The parent both blocks and ignores SIGTERM."""
     shell = ["sh", "-c", "trap '' TERM; exec \"$@\"", "sh"]
     arguments = [
@@ -182,7 +181,7 @@ def test_blocked_sigterm_is_not_inherited(cluster: SimulatedClusterProxy) -> Non
         *COMMAND,
         "run",
         "--address",
-        cluster.address(1),
+        threaded_cluster.address(1),
         "sleep",
         "1000",
     ]
@@ -194,31 +193,33 @@ def test_blocked_sigterm_is_not_inherited(cluster: SimulatedClusterProxy) -> Non
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGHUP, signal.SIGUSR1])
-def test_signals_are_forwarded(cluster: SimulatedClusterProxy, number: signal.Signals) -> None:
+def test_signals_are_forwarded(threaded_cluster: SimulatedClusterProxy, number: signal.Signals) -> None:
     script = f"trap 'echo got it; exit 5' {number.name[3:]}; echo works; while :; do sleep 0.1; done"
-    with Run(cluster.address(1), "sh", "-c", script) as run:
+    with Run(threaded_cluster.address(1), "sh", "-c", script) as run:
         run.expect_stdout("works")
         run.send(number)
         run.expect_stdout("got it")
         assert run.exit_code() == 5
 
 
-def test_concurrent_sigterms_cause_clean_exit(cluster: SimulatedClusterProxy) -> None:
+def test_concurrent_sigterms_cause_clean_exit(threaded_cluster: SimulatedClusterProxy) -> None:
     """A service manager may signal all processes of a unit concurrently."""
     script = "trap 'exit 7' TERM; echo works; while :; do sleep 0.1; done"
-    with Run(cluster.address(1), "--cleanup", "echo cleaned", "--", "sh", "-c", script) as run:
+    with Run(threaded_cluster.address(1), "--cleanup", "echo cleaned", "--", "sh", "-c", script) as run:
         run.expect_stdout("works")
         for pid in (supervisor(run), run.process.pid):
             os.kill(pid, signal.SIGTERM)
         assert (run.remaining_stdout(), run.exit_code()) == ("cleaned\n", 7)
 
 
-def test_systemd_is_notified_even_without_quorum(cluster: SimulatedClusterProxy, tmp_path: Path) -> None:
-    cluster.partition({1}, {2, 3})
+def test_systemd_is_notified_even_without_quorum(
+    threaded_cluster: SimulatedClusterProxy, tmp_path: Path
+) -> None:
+    threaded_cluster.partition({1}, {2, 3})
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(str(tmp_path / "notify"))
         environment = {"NOTIFY_SOCKET": str(tmp_path / "notify")}
-        with Run(cluster.address(1), "env", environment=environment) as run:
+        with Run(threaded_cluster.address(1), "env", environment=environment) as run:
             ready, status = manager.recv(1000).decode().splitlines()
             assert ready == "READY=1"
             assert status.startswith("STATUS=waits: no quorum: 1 of 3 votes")

@@ -33,7 +33,9 @@ from votequorum_ipc.testing import simulated_cluster
 if TYPE_CHECKING:
     from votequorum_ipc.cli.serve.line_input import LineInput
 
-from .command import NOBODY, on_host, run_cli, start, votequorum_ipc
+from harness.skipping import NOBODY
+
+from .command import on_host, run_cli, start, votequorum_ipc
 from .served import Served
 
 

@@ -43,12 +43,6 @@ WORDS = ring_words(8192)
 
 
 @pytest.fixture
-async def cluster() -> AsyncIterator[SimulatedCluster]:
-    async with simulated_cluster(3) as cluster:
-        yield cluster
-
-
-@pytest.fixture
 async def good_client(cluster: SimulatedCluster) -> Votequorum:
     """A well-behaved client that is connected to the same node as the malicious client."""
     return await cluster.connect(1)

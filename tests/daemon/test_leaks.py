@@ -15,16 +15,9 @@ import trio
 from harness.waiting import DEADLINE, eventually_async
 from votequorum_ipc import Cmap, Quorum, TrackFlags, Votequorum
 from votequorum_ipc.cfg import Cfg
-from votequorum_ipc.daemon.server import TRANSPORTS
 from votequorum_ipc.ipc.handshake import set_up
 from votequorum_ipc.testing import SimulatedCluster, simulated_cluster
 from votequorum_ipc.types import TransportName
-
-
-@pytest.fixture(params=TRANSPORTS)
-def transport(request: pytest.FixtureRequest) -> TransportName:
-    name: TransportName = request.param
-    return name
 
 
 def open_resources() -> tuple[int, int, list[str]]:

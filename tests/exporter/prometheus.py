@@ -15,6 +15,7 @@ from votequorum_ipc.exporter.collector import CorosyncCollector
 from votequorum_ipc.node.overview import Overview
 
 DIRECTORY = ROOT / "contrib" / "monitoring"
+DASHBOARD = json.loads((DIRECTORY / "dashboard.json").read_text())
 
 needs_prometheus = pytest.mark.skipif(
     shutil.which("promtool") is None, reason="Debian's package prometheus is not installed"

@@ -8,7 +8,6 @@ Sources: Grafana's pkg/promlib/querydata, TimelineChart/utils.ts and nullInsertT
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -19,16 +18,16 @@ import trio
 from prometheus_client.samples import Sample
 
 from harness.waiting import DEADLINE
+from tests.exporter.prometheus import DASHBOARD
 from tools.monitoring.replay import Prometheus, prometheus_with
 from votequorum_ipc.exporter.collector import CorosyncCollector
 from votequorum_ipc.node.overview import Observer
 from votequorum_ipc.testing import DeviceConfig, SimulatedCluster, simulated_cluster
 
-from .prometheus import DIRECTORY, needs_prometheus
+from .prometheus import needs_prometheus
 
 pytestmark = [pytest.mark.extended, needs_prometheus]
 
-DASHBOARD = json.loads((DIRECTORY / "dashboard.json").read_text())
 STATS = [panel for panel in DASHBOARD["panels"] if panel["type"] == "stat"]
 GRAPHS = [panel for panel in DASHBOARD["panels"] if panel["type"] != "stat"]
 

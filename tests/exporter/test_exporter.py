@@ -25,9 +25,10 @@ import trio
 from prometheus_client import generate_latest
 
 from harness.config import Config, Node
+from harness.skipping import NOBODY
 from harness.waiting import DEADLINE, eventually
 from tests.against_corosync.heartbeats import FastHeartbeats
-from tests.cli.command import NOBODY, as_nobody, run_cli, start
+from tests.cli.command import as_nobody, run_cli, start
 from tests.conftest import StartCluster, StartDaemon
 from votequorum_ipc import CsError, RingId, TryAgain
 from votequorum_ipc.addresses import KNOWN_SERVICES, locate

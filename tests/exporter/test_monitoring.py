@@ -16,6 +16,7 @@ import pytest
 import trio
 
 from harness.waiting import DEADLINE, eventually
+from tests.exporter.prometheus import DASHBOARD
 from tools.monitoring import day
 from tools.monitoring.document import ALERTS, DOCUMENT, NAME, alerts, document
 from tools.monitoring.replay import Prometheus
@@ -27,7 +28,6 @@ from votequorum_ipc.testing import DeviceConfig, SimulatedCluster, simulated_clu
 from .prometheus import DIRECTORY, firing_alerts, needs_prometheus
 from .scraping import exporter
 
-DASHBOARD = json.loads((DIRECTORY / "dashboard.json").read_text())
 EXPRESSIONS = [target["expr"] for panel in DASHBOARD["panels"] for target in panel["targets"]]
 
 

@@ -1,4 +1,4 @@
-"""C programs with planted bugs, compiled once."""
+"""C programs with planted bugs, compiled once, and the settings of their sanitizers."""
 
 import shutil
 import subprocess
@@ -25,3 +25,8 @@ def c_server(tmp_path_factory):
 @pytest.fixture(scope="session")
 def c_client(tmp_path_factory):
     return compiled("client", tmp_path_factory.mktemp("planted"))
+
+
+@pytest.fixture
+def without_symbols(monkeypatch):
+    monkeypatch.setenv("ASAN_OPTIONS", "symbolize=0")  # Symbolizing takes most of the time.

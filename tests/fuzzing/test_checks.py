@@ -9,6 +9,8 @@ import pytest
 from hypothesis import Phase, assume, given, settings
 from hypothesis import strategies as st
 
+from tests.fuzzing.support import CONNECT, GETINFO, INFO
+from tests.support import both_transports
 from votequorum_ipc import TryAgain
 from votequorum_ipc.fuzzing import ProgramFailed, attack, attacker, check_client, check_server, runs, serving
 from votequorum_ipc.fuzzing.reduction import fewer_steps
@@ -27,24 +29,17 @@ from votequorum_ipc.strategies.cases import (
 )
 from votequorum_ipc.wire import votequorum
 
+pytestmark = pytest.mark.usefixtures("without_symbols")
+
 NAME = f"checks-{os.getpid()}"
 ADDRESS = f"@{NAME}-{{service}}"
-CONNECT = Connect(0, "votequorum")
-GETINFO = Send(0, votequorum.GETINFO.encode(nodeid=0))
 UNKNOWN_NODE = Send(0, votequorum.SETVOTES.encode(nodeid=9, votes=1))
 
-INFO = dict.fromkeys(votequorum.GETINFO_RESPONSE.fields, 0) | {"error": 1, "qdevice_name": ""}
 NODELIST = Frame(
     "votequorum", "nodelist_notification event", {"context": 0, "ring_id": (0, 0), "node_list": (1,)}
 )
 
-both_transports = pytest.mark.parametrize("transport", ["shm", "socket"])
 few = settings(fuzz_settings, max_examples=10, phases=[Phase.generate], database=None, derandomize=True)
-
-
-@pytest.fixture(autouse=True)
-def without_symbols(monkeypatch):
-    monkeypatch.setenv("ASAN_OPTIONS", "symbolize=0")  # Symbolizing takes most of the time.
 
 
 @pytest.fixture

@@ -9,14 +9,13 @@ import construct as c
 import pytest
 from hypothesis import Phase, find, given, settings
 
+from tests.support import both_transports
 from votequorum_ipc import ipc, wire
 from votequorum_ipc.fuzzing import check_client, hostile_server
 from votequorum_ipc.strategies import ServerScript, fuzz_settings, server_scripts
 from votequorum_ipc.strategies.cases import Act, Emit, Fault, Happening, Lie
 
 SOURCE = __file__.replace("test_faults.py", "own/all_services.c")
-
-both_transports = pytest.mark.parametrize("transport", ["shm", "socket"])
 
 
 @pytest.fixture(scope="module")

@@ -17,6 +17,8 @@ from harness.markdown import code_blocks
 from votequorum_ipc.fuzzing import ProgramFailed
 from votequorum_ipc.strategies import cases, fuzz_settings
 
+pytestmark = pytest.mark.usefixtures("without_symbols")
+
 SERVER_PAGE = (ROOT / "docs" / "testing" / "fuzz-a-server.md").read_text()
 SERVICE_PAGE = (ROOT / "docs" / "testing" / "fuzz-a-service.md").read_text()
 
@@ -35,11 +37,6 @@ def counterexample(page, **names):
     """Return the steps from the failure report that is shown on a documentation page."""
     report = re.search(r"^E +steps=(.*?),\nE +\)\n```", page, re.DOTALL | re.MULTILINE)[1]
     return eval(re.sub(r"^E", "", report, flags=re.MULTILINE), vars(cases) | names)
-
-
-@pytest.fixture(autouse=True)
-def without_symbols(monkeypatch):
-    monkeypatch.setenv("ASAN_OPTIONS", "symbolize=0")  # Symbolizing takes most of the time.
 
 
 def run_command(program):

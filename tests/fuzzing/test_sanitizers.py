@@ -10,15 +10,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from harness.waiting import DEADLINE
+from tests.fuzzing.support import INFO
 from votequorum_ipc.fuzzing import ProgramFailed, check_client, checks, runs, sanitizers, serving
 from votequorum_ipc.strategies import fuzz_settings
 from votequorum_ipc.strategies.cases import Frame, Reply, ServerScript
-from votequorum_ipc.wire import votequorum
 
 ASAN = "==7==ERROR: AddressSanitizer: heap-buffer-overflow on address 0x602000000018\n"
 UBSAN = "a.c:58:26: runtime error: signed integer overflow\n"
 
-INFO = dict.fromkeys(votequorum.GETINFO_RESPONSE.fields, 0) | {"error": 1, "qdevice_name": ""}
 MANY_VOTES = ServerScript(
     actions=(Reply(Frame("votequorum", "getinfo response", INFO | {"total_votes": 2**30})),)
 )

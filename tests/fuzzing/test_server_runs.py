@@ -18,6 +18,7 @@ from hypothesis.errors import FlakyFailure
 from harness.config import Config
 from harness.installation import program
 from harness.waiting import DEADLINE
+from tests.fuzzing.support import CONNECT, GETINFO
 from votequorum_ipc.fuzzing import (
     ProgramFailed,
     answers,
@@ -31,13 +32,11 @@ from votequorum_ipc.fuzzing import (
     starting,
 )
 from votequorum_ipc.strategies import cases, fuzz_settings
-from votequorum_ipc.strategies.cases import Connect, Send
+from votequorum_ipc.strategies.cases import Send
 from votequorum_ipc.wire import votequorum
 
 NAME = f"server-runs-{os.getpid()}"
 ADDRESS = f"@{NAME}"
-CONNECT = Connect(0, "votequorum")
-GETINFO = Send(0, votequorum.GETINFO.encode(nodeid=0))
 TRIGGER = Send(0, votequorum.SETEXPECTED.encode(expected_votes=1))
 SLOW = Send(0, votequorum.SETVOTES.encode(nodeid=1, votes=1))
 HARMLESS = (CONNECT, GETINFO)

@@ -18,10 +18,9 @@ from harness.config import Config, Device, Node
 from harness.cref import CS_OK, CMap, CQuorum, CVotequorum, in_thread
 from harness.daemon import Daemon
 from harness.host import ROOT
+from harness.skipping import NOBODY
 from harness.waiting import DeadlineError, eventually, eventually_async
 from tests.conftest import StartCluster, StartDaemon, pytest_pyfunc_call
-
-NOBODY = 65534
 
 
 async def test_c_libraries_can_query_daemon(daemon: Daemon) -> None:

@@ -12,12 +12,11 @@ import trio
 
 from harness.backends import RUNNERS, TASKS, all_backends, settled, task_group
 from harness.waiting import DEADLINE, eventually
-from tests.ipc.server_thread import IMMEDIATE, ServerThread, number_in, request, threaded_server
+from tests.ipc.server_thread import IMMEDIATE, ServerThread, number_in, request
 from votequorum_ipc import BadHandle, Library, Votequorum
 from votequorum_ipc._runtime import backend, blocking_backend
 from votequorum_ipc._runtime.backend import current_time, move_on_after, shielded, sleep
 from votequorum_ipc._runtime.tasks import run_with_background_task
-from votequorum_ipc.daemon.server import TRANSPORTS
 from votequorum_ipc.ipc import Connection, connect, wait_for_any
 
 FOREVER = 10**6
@@ -181,13 +180,6 @@ async def test_timeout_may_exceed_kernel_maximum(server_thread: ServerThread) ->
         server_thread.soon(lambda: server_thread.service.clients[0].notify(bytes(24)))
         with move_on_after(100 * 86400):
             assert await connection.next_event() == bytes(24)
-
-
-@pytest.fixture(params=TRANSPORTS)
-def server_thread(request: pytest.FixtureRequest) -> Any:
-    """A service in another thread, over each transport in turn."""
-    with threaded_server(request.param) as server_thread:
-        yield server_thread
 
 
 @all_backends(uvloop=True)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
-from collections.abc import AsyncIterator, Awaitable, Generator, Iterator
+from collections.abc import AsyncIterator, Awaitable, Generator
 from functools import partial
 from typing import Any
 
@@ -26,7 +26,7 @@ from tests.ipc.cancellation import (
     Call,
     check_cancelled_connect,
 )
-from tests.ipc.server_thread import DEFERRED, IMMEDIATE, ServerThread, number_in, request, threaded_server
+from tests.ipc.server_thread import DEFERRED, IMMEDIATE, ServerThread, number_in, request
 from tests.support import assert_no_leaks, open_resources
 from votequorum_ipc import CsError, DispatchFlags, ExpectedVotesNotification, NotExist, TrackFlags, Votequorum
 from votequorum_ipc._runtime.backend import shielded
@@ -211,13 +211,6 @@ async def test_cancelled_read_loses_no_events(shm_daemon: Daemon, name: str, her
 
 
 # --- tasks that wait beside a cancelled task ---
-
-
-@pytest.fixture(params=["shm", "socket"])
-def server_thread(request: pytest.FixtureRequest) -> Iterator[ServerThread]:
-    """A service in another thread, over each transport in turn."""
-    with threaded_server(request.param) as server_thread:
-        yield server_thread
 
 
 async def held(server_thread: ServerThread, connection: Connection, number: int) -> asyncio.Task[bytes]:

@@ -22,8 +22,8 @@ import trio
 
 import votequorum_ipc.ipc.identity as identity
 from harness.host import Host
-from harness.skipping import require_python_in_user_namespace
-from tests.cli.command import AS_NOBODY, COMMAND, ENVIRONMENT, NOBODY
+from harness.skipping import NOBODY, require_python_in_user_namespace
+from tests.cli.command import AS_NOBODY, COMMAND, ENVIRONMENT
 from tests.cli.served import Served
 from tests.support import assert_no_leaks
 from votequorum_ipc import Cmap, Library, NotSupported, Quorum, Security, Votequorum, cluster_status

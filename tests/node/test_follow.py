@@ -17,6 +17,7 @@ from harness.cref import CS_OK, CVotequorum
 from harness.daemon import Daemon
 from harness.waiting import DEADLINE, eventually
 from tests.conftest import StartDaemon
+from tests.qdevice.support import ALIVE
 from votequorum_ipc import (
     BadHandle,
     BeingDecided,
@@ -311,8 +312,6 @@ def falsify(monkeypatch: pytest.MonkeyPatch, change: Callable[[NodeInfo, int], N
 def no_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(follow, "_RETRY_DELAY", 0)
 
-
-ALIVE = InfoFlags.QDEVICE_ALIVE
 
 DISAGREEING: dict[str, Callable[[NodeInfo, int], NodeInfo]] = {
     "no two answers agree": lambda info, number: info._replace(total_votes=number),

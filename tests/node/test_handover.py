@@ -2,11 +2,10 @@
 
 import pytest
 
-from votequorum_ipc import Connected, ExpectedVotesChanged, QuorumState, QuorumView, cluster_status
+from tests.node.support import NOT_QUORATE, QUORATE, UNKNOWN
+from votequorum_ipc import Connected, ExpectedVotesChanged, QuorumView, cluster_status
 from votequorum_ipc.node.handover import Handover, Origin
 from votequorum_ipc.testing import simulated_cluster
-
-QUORATE, NOT_QUORATE, UNKNOWN = QuorumState.QUORATE, QuorumState.NOT_QUORATE, QuorumState.UNKNOWN
 
 
 @pytest.fixture

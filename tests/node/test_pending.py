@@ -10,12 +10,11 @@ import trio
 import trio.testing
 
 from harness.waiting import eventually
+from tests.node.support import TOKEN_AGE
 from votequorum_ipc import Timeout, blocking, cluster_status
 from votequorum_ipc.node.follow import open_follower
 from votequorum_ipc.node.pending import track_pending
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster, simulated_cluster_in_thread
-
-TOKEN_AGE = "stats.srp.time_since_token_last_received"
 
 
 @pytest.fixture

@@ -9,6 +9,7 @@ from unittest import mock
 import pytest
 import trio
 
+from tests.node.support import TOKEN_AGE
 from votequorum_ipc import (
     BeingDecided,
     Cmap,
@@ -24,7 +25,6 @@ from votequorum_ipc.node.follow import Follower
 from votequorum_ipc.node.token_probe import TokenProbe
 from votequorum_ipc.testing import Latency, simulated_cluster
 
-TOKEN_AGE = "stats.srp.time_since_token_last_received"
 TOKEN_COUNT = "stats.srp.orf_token_rx"
 RING_COUNT = "stats.srp.operational_entered"
 RECOVERY_COUNT = "stats.srp.recovery_entered"

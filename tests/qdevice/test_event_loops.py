@@ -8,25 +8,17 @@ from functools import partial
 
 import pytest
 
-from harness.backends import TASKS, all_backends, fail_after, task_group
+from harness.backends import fail_after, in_each_loop, task_group
 from harness.waiting import DEADLINE, eventually_async
 from tests.process.support import alive
 from votequorum_ipc import Access, Votequorum
 from votequorum_ipc._runtime.backend import sleep
 from votequorum_ipc.qdevice import Command, Commands, Lease, QuorumDevice, run_qdevice
-from votequorum_ipc.testing import DeviceConfig, simulated_cluster_in_thread
+from votequorum_ipc.testing import simulated_cluster_in_thread
 
 from .support import CAST, REGISTERED, yes
 
 pytestmark = pytest.mark.usefixtures("long_cmap_timeout", "no_supervisor_timeout", "no_withdrawal_timeout")
-
-in_each_loop = all_backends(without={"blocking": TASKS}, uvloop=True)
-
-
-@pytest.fixture(scope="module")
-def pair():
-    with simulated_cluster_in_thread(2, device=DeviceConfig(votes=1)) as cluster:
-        yield cluster
 
 
 async def until_flag(cluster, flag, is_set=True):
@@ -38,36 +30,36 @@ async def until_flag(cluster, flag, is_set=True):
 
 @in_each_loop
 @pytest.mark.parametrize("vote", [yes, lambda view: view.members == (1, 2)], ids=["async", "plain"])
-async def test_device_votes_until_cancelled(vote, pair):
+async def test_device_votes_until_cancelled(vote, module_pair):
     async with task_group() as group:
-        group.start(partial(run_qdevice, "device", vote, 0.01, address=pair.address()))
-        await until_flag(pair, CAST)
+        group.start(partial(run_qdevice, "device", vote, 0.01, address=module_pair.address()))
+        await until_flag(module_pair, CAST)
         group.cancel()
-    await until_flag(pair, REGISTERED, is_set=False)
+    await until_flag(module_pair, REGISTERED, is_set=False)
 
 
 @in_each_loop
-async def test_cancelling_device_kills_its_subprocess(pair, tmp_path):
+async def test_cancelling_device_kills_its_subprocess(module_pair, tmp_path):
     started = tmp_path / "started"
     commands = Commands([Command("true", timeout=5), Command(f"touch {started}", timeout=5)])
     pid = tmp_path / "pid"
     hanging = Commands([Command(f"echo $$ > {pid}; exec sleep 1000", timeout=1000, shell=True)])
     async with task_group() as group:
-        group.start(partial(run_qdevice, "device", commands, address=pair.address()))
-        await until_flag(pair, CAST)
+        group.start(partial(run_qdevice, "device", commands, address=module_pair.address()))
+        await until_flag(module_pair, CAST)
         group.cancel()
     assert started.exists()
     async with task_group() as group:
-        group.start(partial(run_qdevice, "device", hanging, address=pair.address()))
-        await until_flag(pair, REGISTERED)
+        group.start(partial(run_qdevice, "device", hanging, address=module_pair.address()))
+        await until_flag(module_pair, REGISTERED)
         await eventually_async(lambda: pid.exists() and pid.read_text())
         group.cancel()
     assert not alive(int(pid.read_text()))
-    await until_flag(pair, REGISTERED, is_set=False)
+    await until_flag(module_pair, REGISTERED, is_set=False)
 
 
 @in_each_loop
-async def test_membership_change_restarts_vote_callback(pair):
+async def test_membership_change_restarts_vote_callback(module_pair):
     started, cancelled = [], []
 
     async def vote(view):
@@ -81,38 +73,38 @@ async def test_membership_change_restarts_vote_callback(pair):
         return True
 
     async with task_group() as group:
-        group.start(partial(run_qdevice, "device", vote, address=pair.address()))
+        group.start(partial(run_qdevice, "device", vote, address=module_pair.address()))
         await eventually_async(lambda: started)
-        pair.partition({1}, {2})
-        await until_flag(pair, CAST)
+        module_pair.partition({1}, {2})
+        await until_flag(module_pair, CAST)
         assert (1, 2) in cancelled
         group.cancel()
-    pair.heal()
+    module_pair.heal()
     assert (started[0], started[-1]) == ((1, 2), (1,))
 
 
 @in_each_loop
-async def test_device_can_be_driven_manually(pair, tmp_path):
+async def test_device_can_be_driven_manually(module_pair, tmp_path):
     lease = Lease(tmp_path)
-    async with QuorumDevice("device", address=pair.address()) as device:
+    async with QuorumDevice("device", address=module_pair.address()) as device:
         view = await device.next_view()
         await device.cast(await lease(view), view)
         await device.rename("renamed")
-        await until_flag(pair, CAST)
-    await until_flag(pair, REGISTERED, is_set=False)
+        await until_flag(module_pair, CAST)
+    await until_flag(module_pair, REGISTERED, is_set=False)
 
 
-def test_asyncio_shutdown_withdraws_vote(pair):
+def test_asyncio_shutdown_withdraws_vote(module_pair):
     async def main():
-        task = asyncio.create_task(run_qdevice("device", yes, address=pair.address()))
-        await until_flag(pair, CAST)
+        task = asyncio.create_task(run_qdevice("device", yes, address=module_pair.address()))
+        await until_flag(module_pair, CAST)
         return task
 
     assert asyncio.run(main()).cancelled()
-    asyncio.run(until_flag(pair, REGISTERED, is_set=False))
+    asyncio.run(until_flag(module_pair, REGISTERED, is_set=False))
 
 
-def test_vote_is_discarded_if_event_loop_stalls(pair, monkeypatch):
+def test_vote_is_discarded_if_event_loop_stalls(module_pair, monkeypatch):
     """Another task blocks the event loop right after the callback returns True."""
     monkeypatch.setattr("votequorum_ipc.qdevice.device.MAX_VOTE_AGE", 0.05)
 
@@ -122,7 +114,7 @@ def test_vote_is_discarded_if_event_loop_stalls(pair, monkeypatch):
 
     async def first_ballot():
         ballots = asyncio.Queue()
-        device = run_qdevice("device", vote, address=pair.address(), report=ballots.put_nowait)
+        device = run_qdevice("device", vote, address=module_pair.address(), report=ballots.put_nowait)
         task = asyncio.create_task(device)
         try:
             return await ballots.get()

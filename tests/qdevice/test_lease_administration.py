@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 import enum
-import logging
 from dataclasses import dataclass
 from functools import partial
 
@@ -25,6 +24,8 @@ from votequorum_ipc.strategies import fuzz_settings
 from votequorum_ipc.testing import simulated_cluster
 
 from .support import Store
+
+pytestmark = pytest.mark.usefixtures("without_logging")
 
 
 def cluster_config(node_votes, device_votes, expected_votes=None):
@@ -82,11 +83,6 @@ def histories(draw, config):
     after = draw(st.lists(actions, max_size=3))
     before = draw(st.lists(actions, max_size=3))
     return History(before, set(sides[0]), after)
-
-
-@pytest.fixture(autouse=True)
-def without_logging(caplog):
-    caplog.set_level(logging.CRITICAL, "votequorum_ipc")
 
 
 def all_votes(config):

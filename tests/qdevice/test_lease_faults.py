@@ -8,7 +8,6 @@ from __future__ import annotations
 import contextlib
 import enum
 import itertools
-import logging
 import math
 import random
 from collections.abc import Callable
@@ -27,6 +26,8 @@ from votequorum_ipc.node.token_probe import TokenProbe
 from votequorum_ipc.qdevice import Lease, run_qdevice
 from votequorum_ipc.strategies import Happening, fuzz_settings, happenings
 from votequorum_ipc.testing import DeviceConfig, SimulatedCluster, configuration
+
+pytestmark = pytest.mark.usefixtures("without_logging")
 
 CONFIGS = {
     "2+1": configuration(2, {"device": DeviceConfig()}),
@@ -50,11 +51,6 @@ LEASE_RECOVERY = 70
 """The time that a takeover may take once the store works, in seconds."""
 
 LOCK_RECOVERY = LEASE_RECOVERY + 65
-
-
-@pytest.fixture(autouse=True)
-def without_logging(caplog):
-    caplog.set_level(logging.CRITICAL, "votequorum_ipc")
 
 
 class Fault(enum.Enum):

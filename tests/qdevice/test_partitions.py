@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import logging
 import random
 from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import replace
@@ -40,12 +39,6 @@ WAITS: tuple[Callable[[random.Random], list[float]], ...] = (
     lambda _: [STEP] * (int((Timeouts().vote_life + 20) / STEP)),
 )
 """Each function returns the clock steps to take between two network changes."""
-
-
-@pytest.fixture
-def without_logging(caplog: pytest.LogCaptureFixture) -> None:
-    """Silence the log, because these tests make thousands of vote callbacks fail on purpose."""
-    caplog.set_level(logging.CRITICAL, "votequorum_ipc.qdevice.run")
 
 
 class Store:

@@ -58,13 +58,6 @@ INTERVAL = 0.01
 
 
 @pytest.fixture
-async def pair() -> AsyncIterator[SimulatedCluster]:
-    """Two nodes that accept a device with one vote, with a long timeout."""
-    async with simulated_cluster(nodes=2, device=DeviceConfig(votes=1)) as cluster:
-        yield cluster
-
-
-@pytest.fixture
 async def short_timeout_pair() -> AsyncIterator[SimulatedCluster]:
     """Like `pair`, but with a 150 ms timeout, so callbacks get 135 ms. The cluster's clock is stopped."""
     device = DeviceConfig(votes=1, timeout=150, sync_timeout=150)

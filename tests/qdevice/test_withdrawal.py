@@ -28,23 +28,15 @@ from votequorum_ipc import (
     TryAgain,
     Votequorum,
 )
-from votequorum_ipc.cluster import DeviceConfig
 from votequorum_ipc.qdevice import QuorumDevice
 from votequorum_ipc.retry import retry
-from votequorum_ipc.testing import SimulatedCluster, simulated_cluster
+from votequorum_ipc.testing import SimulatedCluster
 
 from .support import CAST, MASTER_WINS, NONE, REGISTERED, log_times, watch
 
 ALL_FLAGS = REGISTERED | CAST | MASTER_WINS
 
 Failing = Callable[..., Awaitable[None]]
-
-
-@pytest.fixture
-async def pair() -> AsyncIterator[SimulatedCluster]:
-    """Two nodes that accept a device with one vote."""
-    async with simulated_cluster(nodes=2, device=DeviceConfig(votes=1)) as cluster:
-        yield cluster
 
 
 async def flags(cluster: SimulatedCluster) -> InfoFlags:

@@ -19,7 +19,6 @@ from harness.waiting import DEADLINE
 from votequorum_ipc import run_while_quorate
 from votequorum_ipc._runtime.backend import checkpoint, current, move_on_after
 from votequorum_ipc.qdevice import run_qdevice
-from votequorum_ipc.testing import DeviceConfig, simulated_cluster_in_thread
 
 in_asyncio = all_backends(without={"blocking": TASKS, "trio": "it calls the function directly"}, uvloop=True)
 
@@ -28,17 +27,6 @@ variable = contextvars.ContextVar("variable", default="unset")
 
 class Voted(Exception):
     """Stops a device."""
-
-
-@pytest.fixture
-def cluster():
-    with simulated_cluster_in_thread(2, device=DeviceConfig(votes=1)) as cluster:
-        yield cluster
-
-
-@pytest.fixture
-def anyio():
-    return pytest.importorskip("anyio")
 
 
 async def call_directly(cluster, function):
@@ -63,15 +51,15 @@ async def call_as_vote(cluster, function):
 
 
 @pytest.fixture(params=[call_as_work, call_as_vote], ids=["work", "vote"])
-def call_in_library(request, cluster):
+def call_in_library(request, threaded_pair):
     """Returns an async function that has the library call its argument once."""
-    return partial(request.param, cluster)
+    return partial(request.param, threaded_pair)
 
 
 @pytest.fixture(params=[call_directly, call_as_work, call_as_vote], ids=["plain", "work", "vote"])
-def call(request, cluster):
+def call(request, threaded_pair):
     """Like `call_in_library`, but the test must also pass with a plain `await`."""
-    return partial(request.param, cluster)
+    return partial(request.param, threaded_pair)
 
 
 def call_after(turns, function):
@@ -136,13 +124,13 @@ async def test_own_cancel_before_call(call, make_request):
 
 @in_asyncio
 @each_request
-async def test_device_survives_own_cancel(cluster, make_request):
+async def test_device_survives_own_cancel(threaded_pair, make_request):
     votes = []
 
     async def vote(view):
         await make_request()
         if view.members == (1, 2) and votes:
-            cluster.partition({1}, {2})
+            threaded_pair.partition({1}, {2})
             await wait_forever()
         return True
 
@@ -152,13 +140,13 @@ async def test_device_survives_own_cancel(cluster, make_request):
             raise Voted
 
     with pytest.raises(Voted):
-        await run_qdevice("device", vote, 0.01, address=cluster.address(), report=report)
+        await run_qdevice("device", vote, 0.01, address=threaded_pair.address(), report=report)
     assert votes == [True, None, True]
 
 
 @in_asyncio
 @each_request
-async def test_work_restarts_after_own_cancel(cluster, make_request):
+async def test_work_restarts_after_own_cancel(threaded_pair, make_request):
     starts = 0
 
     async def work():
@@ -166,14 +154,14 @@ async def test_work_restarts_after_own_cancel(cluster, make_request):
         starts += 1
         await make_request()
         if starts < 3:
-            cluster.partition({1}, {2})
+            threaded_pair.partition({1}, {2})
             try:
                 await wait_forever()
             finally:
-                cluster.heal()
+                threaded_pair.heal()
         return starts
 
-    assert await run_while_quorate(work, address=cluster.address()) == 3
+    assert await run_while_quorate(work, address=threaded_pair.address()) == 3
 
 
 @in_asyncio
@@ -203,15 +191,15 @@ async def test_caught_cancel_of_caller_is_dropped(call):
 
 
 @in_asyncio
-async def test_own_cancel_in_nested_calls(cluster):
+async def test_own_cancel_in_nested_calls(threaded_pair):
     async def work():
         await time_out()
-        await call_as_vote(cluster, time_out)
+        await call_as_vote(threaded_pair, time_out)
         await time_out()
 
     task = asyncio.current_task()
     methods = (task.cancel, task.uncancel)
-    await call_as_work(cluster, work)
+    await call_as_work(threaded_pair, work)
     assert task.cancelling() == 0
     assert (task.cancel, task.uncancel) == methods
 
@@ -252,32 +240,32 @@ async def await_cancelled_helper():
 
 @in_asyncio
 @pytest.mark.parametrize("clean_up", [time_out, await_cancelled_helper])
-async def test_restart_after_cancel_in_cleanup(cluster, clean_up):
+async def test_restart_after_cancel_in_cleanup(threaded_pair, clean_up):
     async def work():
         await time_out()
         try:
-            await lose_quorum(cluster)
+            await lose_quorum(threaded_pair)
         finally:
             await clean_up()
 
-    assert await is_restarted(cluster, work)
+    assert await is_restarted(threaded_pair, work)
 
 
 @in_asyncio
-async def test_restart_during_timeout(cluster):
+async def test_restart_during_timeout(threaded_pair):
     async def work():
         await time_out()
         async with asyncio.timeout(0):
             try:
                 await wait_forever()
             finally:
-                await lose_quorum(cluster)
+                await lose_quorum(threaded_pair)
 
-    assert await is_restarted(cluster, work)
+    assert await is_restarted(threaded_pair, work)
 
 
 @in_asyncio
-async def test_restart_after_outside_expires_timeout(cluster):
+async def test_restart_after_outside_expires_timeout(threaded_pair):
     """Another task causes the `cancel`, but the function makes the matching `uncancel`."""
 
     async def work():
@@ -287,13 +275,13 @@ async def test_restart_after_outside_expires_timeout(cluster):
                 await wait_forever()
         # This must come second. On Python 3.11.2, it makes later timeouts raise `CancelledError`.
         await time_out()
-        await lose_quorum(cluster)
+        await lose_quorum(threaded_pair)
 
-    assert await is_restarted(cluster, work)
+    assert await is_restarted(threaded_pair, work)
 
 
 @in_asyncio
-async def test_restart_while_handling_timeout(cluster):
+async def test_restart_while_handling_timeout(threaded_pair):
     async def request():
         call_after(1, asyncio.current_task().cancel)
         try:
@@ -305,20 +293,20 @@ async def test_restart_while_handling_timeout(cluster):
         try:
             await request()
         except TimeoutError:
-            await lose_quorum(cluster)
+            await lose_quorum(threaded_pair)
 
-    assert await is_restarted(cluster, work)
+    assert await is_restarted(threaded_pair, work)
 
 
 @in_asyncio
 @pytest.mark.parametrize("schedule", [call_from_outside, partial(call_after, 1)], ids=["outside", "inside"])
 @pytest.mark.parametrize("stop_first", [False, True], ids=["loss_first", "stop_first"])
-async def test_stop_wins_over_quorum_loss(cluster, schedule, stop_first):
+async def test_stop_wins_over_quorum_loss(threaded_pair, schedule, stop_first):
     async def stop():
         schedule(asyncio.current_task().cancel)
         await wait_forever()
 
-    steps = [partial(lose_quorum, cluster), stop]
+    steps = [partial(lose_quorum, threaded_pair), stop]
     if stop_first:
         steps.reverse()
 
@@ -329,7 +317,7 @@ async def test_stop_wins_over_quorum_loss(cluster, schedule, stop_first):
             await time_out()
             await steps[1]()
 
-    assert not await asyncio.create_task(is_restarted(cluster, work))
+    assert not await asyncio.create_task(is_restarted(threaded_pair, work))
 
 
 # --- The function runs in the caller's task ---
@@ -342,11 +330,11 @@ def run(request):
 
 
 @pytest.mark.parametrize("waits", [False, True], ids=["cancels", "gathers"])
-def test_cleanup_cancels_all_other_tasks(run, cluster, waits):
+def test_cleanup_cancels_all_other_tasks(run, threaded_pair, waits):
     async def work():
         helper = asyncio.create_task(wait_forever())
         try:
-            await lose_quorum(cluster)
+            await lose_quorum(threaded_pair)
         finally:
             others = asyncio.all_tasks() - {asyncio.current_task()}
             for task in others:
@@ -355,16 +343,16 @@ def test_cleanup_cancels_all_other_tasks(run, cluster, waits):
                 await asyncio.gather(*others, return_exceptions=True)
                 assert helper.cancelled()
 
-    assert run(is_restarted(cluster, work))
+    assert run(is_restarted(threaded_pair, work))
 
 
-def test_own_signal_handler_without_quorum(run, cluster, monkeypatch):
+def test_own_signal_handler_without_quorum(run, threaded_pair, monkeypatch):
     started = asyncio.Event()
 
     async def work():
         asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, asyncio.current_task().cancel)
         started.set()
-        cluster.partition({1}, {2})
+        threaded_pair.partition({1}, {2})
         await wait_forever()
 
     def report(action, reason):
@@ -374,7 +362,7 @@ def test_own_signal_handler_without_quorum(run, cluster, monkeypatch):
     async def main():
         try:
             async with asyncio.timeout(DEADLINE):
-                await call_as_work(cluster, work)
+                await call_as_work(threaded_pair, work)
         finally:
             asyncio.get_running_loop().remove_signal_handler(signal.SIGUSR1)
 
@@ -614,7 +602,7 @@ async def test_uncancel_withdraws_only_one(call_in_library):
 
 
 @in_asyncio
-async def test_work_restarts_after_uncancel(cluster):
+async def test_work_restarts_after_uncancel(threaded_pair):
     caller = asyncio.current_task()
     starts = 0
 
@@ -623,15 +611,15 @@ async def test_work_restarts_after_uncancel(cluster):
         starts += 1
         if starts == 1:
             await withdraw_cancellation(caller)
-            cluster.partition({1}, {2})
+            threaded_pair.partition({1}, {2})
             try:
                 await wait_forever()
             except asyncio.CancelledError:
                 asyncio.current_task().uncancel()
-            cluster.heal()
+            threaded_pair.heal()
         return starts
 
-    assert await run_while_quorate(work, address=cluster.address()) == 2
+    assert await run_while_quorate(work, address=threaded_pair.address()) == 2
     assert caller.cancelling() == 0
 
 
@@ -787,7 +775,7 @@ async def test_cancelling_all_tasks_spares_cleanup(call, caller_first):
 @in_asyncio
 @pytest.mark.parametrize("turns", range(8))
 @pytest.mark.parametrize("uncancels", [False, True], ids=["leaks", "uncancels"])
-async def test_cancellation_as_function_returns(cluster, turns, uncancels):
+async def test_cancellation_as_function_returns(threaded_pair, turns, uncancels):
     """Either the call has returned already, or it raises the cancellation."""
     accepted = []
 
@@ -798,7 +786,7 @@ async def test_cancellation_as_function_returns(cluster, turns, uncancels):
             await time_out()
         call_after(turns, lambda: accepted.append(task.cancel()))
 
-    task = asyncio.create_task(call_as_work(cluster, work))
+    task = asyncio.create_task(call_as_work(threaded_pair, work))
     await asyncio.wait([task])
     await take_turns()
     assert accepted == [task.cancelled()]
@@ -806,7 +794,7 @@ async def test_cancellation_as_function_returns(cluster, turns, uncancels):
 
 @in_asyncio
 @pytest.mark.parametrize("turns", range(5))
-async def test_cancellation_as_function_starts(cluster, monkeypatch, turns):
+async def test_cancellation_as_function_starts(threaded_pair, monkeypatch, turns):
     running = []
 
     async def work():
@@ -817,7 +805,7 @@ async def test_cancellation_as_function_starts(cluster, monkeypatch, turns):
             running.remove(work)
 
     monkeypatch.setattr("votequorum_ipc.running.coroutine._report", lambda *_: call_after(turns, task.cancel))
-    task = asyncio.create_task(call_as_work(cluster, work))
+    task = asyncio.create_task(call_as_work(threaded_pair, work))
     await asyncio.wait([task])
     assert task.cancelled()
     assert not running
@@ -895,17 +883,17 @@ async def test_anyio_does_not_spin_during_cleanup(call_in_library, anyio):
 
 
 @in_asyncio
-async def test_quorum_loss_enters_anyio_shield(cluster, anyio):
+async def test_quorum_loss_enters_anyio_shield(threaded_pair, anyio):
     """The caller is waiting for shielded cleanup, but the function must stop nevertheless."""
 
     async def work():
         with anyio.CancelScope(shield=True):
             scope.cancel()
             await take_turns()
-            cluster.partition({1}, {2})
+            threaded_pair.partition({1}, {2})
             await asyncio.sleep(DEADLINE)
         pytest.fail("the function kept running without quorum")
 
     with anyio.CancelScope() as scope:
-        await call_as_work(cluster, work)
+        await call_as_work(threaded_pair, work)
     assert scope.cancelled_caught

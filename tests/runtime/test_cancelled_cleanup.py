@@ -12,7 +12,7 @@ from functools import partial
 import pytest
 import trio
 
-from harness.backends import TASKS, all_backends, expire
+from harness.backends import all_backends, expire, in_each_loop
 from harness.waiting import DEADLINE
 from votequorum_ipc import (
     Cfg,
@@ -28,7 +28,7 @@ from votequorum_ipc import (
 from votequorum_ipc._runtime.backend import checkpoint, move_on_after, shielded, sleep
 from votequorum_ipc.ipc import connect
 from votequorum_ipc.qdevice import QuorumDevice, run_qdevice
-from votequorum_ipc.testing import DeviceConfig, simulated_cluster, simulated_cluster_in_thread
+from votequorum_ipc.testing import simulated_cluster, simulated_cluster_in_thread
 
 OPENERS = {
     "votequorum": Votequorum.initialize,
@@ -42,22 +42,10 @@ OPENERS = {
 BLOCKING_CLIENTS = [blocking.Votequorum, blocking.Quorum, blocking.Cmap, blocking.Cfg, blocking.Cpg]
 
 each_client = pytest.mark.parametrize("open_client", OPENERS.values(), ids=OPENERS)
-in_each_loop = all_backends(without={"blocking": TASKS}, uvloop=True)
 
 
 class CleanupError(Exception):
     """The program's own error."""
-
-
-@pytest.fixture(scope="module")
-def pair():
-    with simulated_cluster_in_thread(2, device=DeviceConfig(votes=1)) as cluster:
-        yield cluster
-
-
-@pytest.fixture
-def anyio():
-    return pytest.importorskip("anyio")
 
 
 @contextlib.contextmanager
@@ -102,20 +90,22 @@ async def test_block_keeps_error(open_client, any_shm_daemon):
 
 
 @pytest.mark.parametrize("client_class", BLOCKING_CLIENTS)
-def test_blocking_close_keeps_error(client_class, pair):
-    client = client_class.initialize(address=pair.address())
+def test_blocking_close_keeps_error(client_class, module_pair):
+    client = client_class.initialize(address=module_pair.address())
     with pytest.raises(KeyboardInterrupt), client:
         raise KeyboardInterrupt
     assert is_closed(client)
 
 
 @in_each_loop
-async def test_exit_stack_keeps_error(pair):
+async def test_exit_stack_keeps_error(module_pair):
     """The first `Cpg` is cancelled while it waits for corosync, and the other clients are closed after it."""
     with pytest.raises(CleanupError), cancellable() as cancel:
         async with contextlib.AsyncExitStack() as stack:
             openers = [*OPENERS.values(), Cpg.initialize]
-            clients = [await stack.enter_async_context(each(address=pair.address())) for each in openers]
+            clients = [
+                await stack.enter_async_context(each(address=module_pair.address())) for each in openers
+            ]
             fail_cancelled(cancel)
     assert all(is_closed(client) for client in clients)
 
@@ -133,8 +123,8 @@ async def test_lost_connection_keeps_error(open_client):
 
 @in_each_loop
 @each_client
-async def test_aclose_keeps_error(open_client, pair):
-    client = await open_client(address=pair.address())
+async def test_aclose_keeps_error(open_client, module_pair):
+    client = await open_client(address=module_pair.address())
     for _ in range(2):
         with pytest.raises(CleanupError), cancellable() as cancel:
             async with contextlib.aclosing(client):
@@ -144,9 +134,9 @@ async def test_aclose_keeps_error(open_client, pair):
 
 @all_backends()
 @each_client
-async def test_exit_delivers_cancellation(open_client, pair):
+async def test_exit_delivers_cancellation(open_client, module_pair):
     with move_on_after(DEADLINE) as scope:
-        async with open_client(address=pair.address()) as client:
+        async with open_client(address=module_pair.address()) as client:
             expire(scope)
     assert scope.cancelled_caught
     assert is_closed(client)
@@ -154,10 +144,10 @@ async def test_exit_delivers_cancellation(open_client, pair):
 
 @in_each_loop
 @each_client
-async def test_cancellation_follows_handled_error(open_client, pair):
+async def test_cancellation_follows_handled_error(open_client, module_pair):
     with move_on_after(DEADLINE) as scope:
         with pytest.raises(CleanupError):
-            async with open_client(address=pair.address()):
+            async with open_client(address=module_pair.address()):
                 fail_cancelled(scope.cancel)
         await checkpoint()
     assert scope.cancelled_caught
@@ -165,21 +155,21 @@ async def test_cancellation_follows_handled_error(open_client, pair):
 
 @in_each_loop
 @pytest.mark.parametrize("error", [KeyboardInterrupt, SystemExit])
-async def test_block_keeps_exit_request(error, pair):
+async def test_block_keeps_exit_request(error, module_pair):
     with pytest.raises(error), cancellable() as cancel:
-        async with Cpg.initialize(address=pair.address()):
+        async with Cpg.initialize(address=module_pair.address()):
             cancel()
             raise error
 
 
 @in_each_loop
-async def test_cancelled_delivery_is_reported_in_handler(pair):
+async def test_cancelled_delivery_is_reported_in_handler(module_pair):
     """An exception that the program is handling must not make a message look delivered."""
     try:
         raise CleanupError
     except CleanupError:
         with move_on_after(DEADLINE) as scope:
-            async with Cpg.initialize(address=pair.address()) as cpg:
+            async with Cpg.initialize(address=module_pair.address()) as cpg:
                 await cpg.join("group")
                 await cpg.mcast(b"alarm")
                 scope.cancel()
@@ -187,9 +177,9 @@ async def test_cancelled_delivery_is_reported_in_handler(pair):
 
 
 @in_each_loop
-async def test_watcher_keeps_error(pair):
+async def test_watcher_keeps_error(module_pair):
     with pytest.raises(CleanupError), cancellable() as cancel:
-        async with watch_quorum(pair.address()) as watcher:
+        async with watch_quorum(module_pair.address()) as watcher:
             await watcher.current()
             fail_cancelled(cancel)
 
@@ -205,24 +195,27 @@ async def test_simulator_keeps_error():
 
 
 @in_each_loop
-async def test_device_keeps_error(pair):
+async def test_device_keeps_error(module_pair):
     with pytest.raises(CleanupError), cancellable() as cancel:
-        async with QuorumDevice("device", address=pair.address()):
+        async with QuorumDevice("device", address=module_pair.address()):
             fail_cancelled(cancel)
-    assert not await has_device(pair)
+    assert not await has_device(module_pair)
 
 
 @in_each_loop
-async def test_run_qdevice_keeps_error_of_report(pair):
+async def test_run_qdevice_keeps_error_of_report(module_pair):
     with pytest.raises(CleanupError), cancellable() as cancel:
         await run_qdevice(
-            "device", lambda view: True, address=pair.address(), report=lambda ballot: fail_cancelled(cancel)
+            "device",
+            lambda view: True,
+            address=module_pair.address(),
+            report=lambda ballot: fail_cancelled(cancel),
         )
-    assert not await has_device(pair)
+    assert not await has_device(module_pair)
 
 
 @in_each_loop
-async def test_failing_vote_does_not_hide_cancellation(pair):
+async def test_failing_vote_does_not_hide_cancellation(module_pair):
     """The device turns the callback's errors into votes, but it must still stop."""
 
     def report(ballot):
@@ -230,25 +223,28 @@ async def test_failing_vote_does_not_hide_cancellation(pair):
 
     with move_on_after(DEADLINE) as scope:
         await run_qdevice(
-            "device", lambda view: fail_when_cancelled(scope.cancel), address=pair.address(), report=report
+            "device",
+            lambda view: fail_when_cancelled(scope.cancel),
+            address=module_pair.address(),
+            report=report,
         )
     assert scope.cancelled_caught
-    assert not await has_device(pair)
+    assert not await has_device(module_pair)
 
 
 # --- run_while_quorate ---
 
 
 @in_each_loop
-async def test_run_while_quorate_keeps_error(pair):
+async def test_run_while_quorate_keeps_error(module_pair):
     with pytest.raises(CleanupError), cancellable() as cancel:
-        await run_while_quorate(fail_when_cancelled, cancel, address=pair.address())
+        await run_while_quorate(fail_when_cancelled, cancel, address=module_pair.address())
 
 
 @in_each_loop
-async def test_anyio_scope_keeps_error_of_work(pair, anyio):
+async def test_anyio_scope_keeps_error_of_work(module_pair, anyio):
     with pytest.raises(CleanupError), anyio.CancelScope() as scope:
-        await run_while_quorate(fail_when_cancelled, scope.cancel, address=pair.address())
+        await run_while_quorate(fail_when_cancelled, scope.cancel, address=module_pair.address())
 
 
 # --- asyncio delivers each cancellation only once ---
@@ -264,31 +260,31 @@ def expire_timeout(timeout):
     timeout.reschedule(asyncio.get_running_loop().time())
 
 
-def test_task_cancel_is_delivered_once(pair):
+def test_task_cancel_is_delivered_once(module_pair):
     async def main():
         task = asyncio.current_task()
         with pytest.raises(CleanupError):
-            await fail_in_device(pair, partial(task.cancel, "stop"))
+            await fail_in_device(module_pair, partial(task.cancel, "stop"))
         with pytest.raises(asyncio.CancelledError, match="stop"):
             await asyncio.sleep(DEADLINE)
-        assert not await has_device(pair)
+        assert not await has_device(module_pair)
         assert task.cancelling() == 1
 
     asyncio.run(main())
 
 
-def test_timeout_does_not_outlive_its_block(pair):
+def test_timeout_does_not_outlive_its_block(module_pair):
     async def main():
         with pytest.raises(CleanupError):
             async with asyncio.timeout(None) as timeout:
-                await fail_in_device(pair, partial(expire_timeout, timeout))
+                await fail_in_device(module_pair, partial(expire_timeout, timeout))
         assert timeout.expired()
-        assert not await has_device(pair)
+        assert not await has_device(module_pair)
 
     asyncio.run(main())
 
 
-def test_task_cancel_outlives_timeout(pair):
+def test_task_cancel_outlives_timeout(module_pair):
     async def main():
         def cancel_twice():
             expire_timeout(timeout)
@@ -296,14 +292,14 @@ def test_task_cancel_outlives_timeout(pair):
 
         with pytest.raises(CleanupError):
             async with asyncio.timeout(None) as timeout:
-                await fail_in_device(pair, cancel_twice)
+                await fail_in_device(module_pair, cancel_twice)
         with pytest.raises(asyncio.CancelledError):
             await checkpoint()
 
     asyncio.run(main())
 
 
-def test_task_group_gets_both_errors(pair):
+def test_task_group_gets_both_errors(module_pair):
     async def sibling(event):
         await event.wait()
         raise LookupError
@@ -312,7 +308,7 @@ def test_task_group_gets_both_errors(pair):
         event = asyncio.Event()
         async with asyncio.TaskGroup() as group:
             group.create_task(sibling(event))
-            group.create_task(fail_in_device(pair, event.set))
+            group.create_task(fail_in_device(module_pair, event.set))
 
     with pytest.raises(ExceptionGroup) as caught:
         asyncio.run(main())
@@ -339,25 +335,27 @@ async def test_shielded_function_keeps_error():
 
 @in_each_loop
 @each_client
-async def test_anyio_scope_keeps_error(open_client, pair, anyio):
+async def test_anyio_scope_keeps_error(open_client, module_pair, anyio):
     with pytest.raises(CleanupError), anyio.CancelScope() as scope:
-        async with open_client(address=pair.address()):
+        async with open_client(address=module_pair.address()):
             await fail_when_cancelled(scope.cancel)
     await checkpoint()
 
 
 @in_each_loop
-async def test_anyio_shield_holds_after_error(pair, anyio):
+async def test_anyio_shield_holds_after_error(module_pair, anyio):
     with pytest.raises(CleanupError), anyio.CancelScope() as scope:
         try:
-            await fail_in_device(pair, scope.cancel)
+            await fail_in_device(module_pair, scope.cancel)
         finally:
             with anyio.CancelScope(shield=True):
-                assert not await has_device(pair)
+                assert not await has_device(module_pair)
 
 
 @in_each_loop
-async def test_anyio_scope_stops_failing_vote(pair, anyio):
+async def test_anyio_scope_stops_failing_vote(module_pair, anyio):
     with anyio.CancelScope() as scope:
-        await run_qdevice("device", lambda view: fail_when_cancelled(scope.cancel), address=pair.address())
+        await run_qdevice(
+            "device", lambda view: fail_when_cancelled(scope.cancel), address=module_pair.address()
+        )
     assert scope.cancelled_caught

@@ -6,12 +6,12 @@ from functools import partial
 
 import pytest
 
-from harness.backends import TASKS, all_backends
+from harness.backends import all_backends, in_each_loop
 from votequorum_ipc import DispatchFlags, Votequorum, blocking, run_while_quorate, watch_quorum
 from votequorum_ipc._runtime.backend import checkpoint
 from votequorum_ipc.daemon import open_server
 from votequorum_ipc.qdevice import run_qdevice
-from votequorum_ipc.testing import DeviceConfig, simulated_cluster, simulated_cluster_in_thread
+from votequorum_ipc.testing import simulated_cluster, simulated_cluster_in_thread
 
 ERRORS = {
     "error": partial(LookupError, "second"),
@@ -51,13 +51,6 @@ each_failure = pytest.mark.parametrize(
     "fail", [fail_alone, fail_in_cleanup, fail_with_cause, fail_without_context]
 )
 in_handler_or_not = pytest.mark.parametrize("in_handler", [False, True], ids=["normal", "in-handler"])
-in_each_loop = all_backends(without={"blocking": TASKS}, uvloop=True)
-
-
-@pytest.fixture(scope="module")
-def pair():
-    with simulated_cluster_in_thread(2, device=DeviceConfig(votes=1)) as cluster:
-        yield cluster
 
 
 def describe(error):
@@ -103,28 +96,28 @@ async def assert_same_chain(call, fail, make_error, in_handler):
 @each_error
 @each_failure
 @in_handler_or_not
-async def test_run_while_quorate(pair, fail, make_error, in_handler):
+async def test_run_while_quorate(module_pair, fail, make_error, in_handler):
     async def work(function):
         await checkpoint()
         function()
 
-    call = partial(run_while_quorate, work, address=pair.address())
+    call = partial(run_while_quorate, work, address=module_pair.address())
     await assert_same_chain(call, fail, make_error, in_handler)
 
 
 @in_each_loop
 @each_failure
 @in_handler_or_not
-async def test_exit_from_vote(pair, fail, in_handler):
-    call = partial(run_qdevice, "device", address=pair.address())
+async def test_exit_from_vote(module_pair, fail, in_handler):
+    call = partial(run_qdevice, "device", address=module_pair.address())
     await assert_same_chain(call, fail, ERRORS["exit"], in_handler)
 
 
 @in_each_loop
 @in_handler_or_not
-async def test_report_callback(pair, in_handler):
+async def test_report_callback(module_pair, in_handler):
     async def call(function):
-        await run_qdevice("device", lambda view: True, address=pair.address(), report=function)
+        await run_qdevice("device", lambda view: True, address=module_pair.address(), report=function)
 
     await assert_same_chain(call, fail_in_cleanup, ERRORS["error"], in_handler)
 
@@ -160,9 +153,9 @@ async def test_simulated_cluster_in_thread(in_handler):
 
 
 @in_each_loop
-async def test_watcher_block(pair):
+async def test_watcher_block(module_pair):
     async def call(function):
-        async with watch_quorum(pair.address()) as watcher:
+        async with watch_quorum(module_pair.address()) as watcher:
             await watcher.current()
             function()
 
@@ -171,9 +164,11 @@ async def test_watcher_block(pair):
 
 @all_backends()
 @in_handler_or_not
-async def test_dispatch(pair, in_handler):
+async def test_dispatch(module_pair, in_handler):
     async def call(function):
-        async with Votequorum.initialize(address=pair.address(), nodelist_notify=function) as votequorum:
+        async with Votequorum.initialize(
+            address=module_pair.address(), nodelist_notify=function
+        ) as votequorum:
             await votequorum.trackstart()
             await votequorum.dispatch()
 
@@ -182,11 +177,13 @@ async def test_dispatch(pair, in_handler):
 
 @each_failure
 @pytest.mark.parametrize("error", [LookupError, StopIteration])
-def test_blocking_dispatch(pair, fail, error):
+def test_blocking_dispatch(module_pair, fail, error):
     """A coroutine can't pass on `StopIteration`, so `dispatch` has to unwrap it."""
     with pytest.raises(error) as expected:
         fail(error())
-    client = blocking.Votequorum.initialize(address=pair.address(), nodelist_notify=lambda _: fail(error()))
+    client = blocking.Votequorum.initialize(
+        address=module_pair.address(), nodelist_notify=lambda _: fail(error())
+    )
     with client:
         client.trackstart()
         with pytest.raises(error) as caught:
