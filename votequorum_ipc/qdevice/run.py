@@ -93,6 +93,10 @@ async def run_qdevice(
     is reloaded with settings that are incompatible with a device, this function keeps retrying until it can
     register the device again.
 
+    If the device loses its registration in any other way, this function raises `NotExist`. Another program
+    may have unregistered the device, or, on a very slow ring, a reload may have undone a fresh registration.
+    Run your program under a supervisor that restarts it.
+
     Args:
         name: Same as in `QuorumDevice`.
         vote: The vote callback.
@@ -111,8 +115,9 @@ async def run_qdevice(
     Raises:
         ValueError: `interval` is not a positive, finite number.
         Exist: corosync-qdevice is serving this node, or a device with another name is registered.
-        CsError: The first registration failed (see `QuorumDevice`), or another program unregistered or
-            renamed the device (see `QuorumDevice.cast`).
+        NotExist: Another program unregistered the device, or a reload undid its registration.
+        CsError: The first registration failed (see `QuorumDevice`), or another program renamed the device
+            (see `QuorumDevice.cast`).
     """
     if not (math.isfinite(interval) and interval > 0):
         raise ValueError(f"interval must be a positive number of seconds, got {interval!r}")
