@@ -4,7 +4,7 @@ from harness.host import ROOT
 
 DOCS = ROOT / "docs"
 
-_TESTED_ELSEWHERE = {"cmap-and-cfg.md", "simulator.md", "tracing.md"}
+_TESTED_ELSEWHERE = {"simulator.md", "tracing.md"}
 _GUIDES = [page for folder in ("library", "protocol", "testing") for page in (DOCS / folder).glob("*.md")]
 
 PAGES = [

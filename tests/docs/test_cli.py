@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import re
 import subprocess
-import sys
 import time
 from collections.abc import Iterator
 from dataclasses import replace
@@ -15,7 +14,7 @@ import pytest
 
 from harness.daemon import Daemon
 from harness.host import ROOT
-from harness.markdown import console_examples, programs_with_output
+from harness.markdown import console_examples
 from tests.cli.command import COMMAND, ENVIRONMENT, run_cli, status, votequorum_ipc
 from votequorum_ipc import InfoFlags, Library, NodeInfo, NodeState, QuorumType, RingId
 from votequorum_ipc.cli.app import COMMANDS
@@ -140,16 +139,6 @@ LISTED = replace(STATUS, configured=(ConfiguredNode(1, "alpha", ""), ConfiguredN
 def test_cmap_get_output_matches_page(shm_daemon: Daemon) -> None:
     words = "cmap get quorum.provider totem.version"
     assert votequorum_ipc(shm_daemon, *words.split()).stdout == BLOCKS[f"votequorum-ipc {words}"]
-
-
-CMAP_AND_CFG = (ROOT / "docs" / "library" / "cmap-and-cfg.md").read_text()
-PROGRAMS = programs_with_output(CMAP_AND_CFG, output_label="")
-
-
-@pytest.mark.parametrize(("program", "printed"), PROGRAMS, ids=range(len(PROGRAMS)))
-def test_cmap_and_cfg_examples_match_page(shm_daemon: Daemon, program: str, printed: str) -> None:
-    result = shm_daemon.run([sys.executable, "-c", program], env=ENVIRONMENT)
-    assert (result.stderr, result.stdout) == ("", printed)
 
 
 def test_monitor_output_matches_page(capsys: pytest.CaptureFixture[str]) -> None:

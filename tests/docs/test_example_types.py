@@ -114,11 +114,8 @@ def programs_of(*pages: Path) -> dict[str, str]:
     }
 
 
-GUIDE_PROGRAMS = {
-    name: program
-    for name, program in programs_of(*PAGES).items()
-    if "my_storage_is_mine" not in program  # The reader supplies this function.
-}
+GUIDE_PROGRAMS = programs_of(*PAGES)
+GUIDE_PROGRAMS["device.py"] = GUIDE_PROGRAMS.pop("write_a_device_0.py")  # The guide's test imports it.
 PROGRAMS = {
     **GUIDE_PROGRAMS,
     "in_trio.py": TRIO,

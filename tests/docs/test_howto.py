@@ -240,27 +240,9 @@ def test_status_command_shows_who_holds_the_lease(served: Served, tmp_path: Path
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize(
-    ("page", "program"),
-    [
-        ("run-while-quorate", slice(3, 4)),
-        ("write-a-device", slice(1, 2)),
-    ],
-)
-def test_pytest_examples_pass(tmp_path: Path, page: str, program: slice) -> None:
-    programs = code_blocks((LIBRARY / f"{page}.md").read_text(), "python")
-    stdout = run_pytest("\n".join(programs[program]), tmp_path)
+def test_pytest_example_passes(tmp_path: Path) -> None:
+    stdout = run_pytest(block("run-while-quorate", index=3), tmp_path)
     assert "1 passed" in stdout, stdout
-
-
-@pytest.mark.extended
-@pytest.mark.parametrize(("decision", "result"), [("2 in view.members", "1 passed"), ("True", "1 failed")])
-def test_device_test_with_slow_callback(tmp_path: Path, decision: str, result: str) -> None:
-    """A reader's callback takes time, and may prefer either node, but must be exclusive."""
-    program = code_blocks((LIBRARY / "write-a-device.md").read_text(), "python")[1]
-    callback = f"async def vote(view):\n    await trio.sleep(0.5)\n    return {decision}\n"
-    stdout = run_pytest(program + callback, tmp_path)
-    assert result in stdout, stdout
 
 
 def test_leader_election_example(served: Served) -> None:

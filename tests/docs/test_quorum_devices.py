@@ -6,12 +6,10 @@ import contextlib
 import os
 import re
 import shlex
-import signal
 import subprocess
 import sys
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -25,18 +23,17 @@ from harness.markdown import code_blocks
 from harness.waiting import DEADLINE, eventually
 from tests.cli.command import ENVIRONMENT, run_cli, status
 from tests.conftest import StartDaemon
+from tests.docs.terminals import python
 from tests.qdevice.small_clusters import cmap_keys
-from tests.qdevice.support import CAST, REGISTERED
+from tests.qdevice.support import CAST
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig
 from votequorum_ipc.node.votes import ConfiguredVotes
 from votequorum_ipc.qdevice import QuorumDevice
-from votequorum_ipc.testing import SimulatedCluster, simulated_cluster
+from votequorum_ipc.testing import simulated_cluster
 
-GUIDES = ["operations/quorum-devices.md", "operations/add-a-device.md", "library/write-a-device.md"]
+GUIDES = ["operations/quorum-devices.md", "operations/add-a-device.md"]
 TEXT = "".join((ROOT / "docs" / name).read_text() for name in GUIDES)
 REFERENCE = (ROOT / "docs" / "reference" / "api" / "qdevice.md").read_text()
-BLOCKS = [block for block in code_blocks(TEXT + REFERENCE, "python") if "my_storage_is_mine" in block]
-"""The examples with a custom callback. test_howto.py runs the others."""
 ROWS = [
     tuple(map(int, row)) for row in re.findall(r"^\| (\d) \| (\d) \| (\d) \| (\d) \|", TEXT, re.MULTILINE)
 ]
@@ -62,88 +59,16 @@ async def process(command: list[str], **options: Any) -> AsyncIterator[trio.Proc
                     await stream.aclose()
 
 
-async def until_voting(cluster: SimulatedCluster) -> None:
-    async with await cluster.connect(1) as handle:
-        with trio.fail_after(DEADLINE):
-            while CAST not in (await handle.getinfo()).flags:
-                await trio.sleep(0.005)
-
-
-async def test_minimal_example_casts_a_vote() -> None:
-    source = BLOCKS[0]
-    members: list[tuple[int, ...]] = []
-
-    async def my_storage_is_mine(of: tuple[int, ...]) -> bool:
-        members.append(of)
-        return True
-
-    started: list[Any] = []
-    code = compile(source.replace("import trio\n", ""), "write-a-device.md", "exec")
-    exec(code, {"trio": SimpleNamespace(run=lambda *run, **options: started.extend(run)), **locals()})
-    run, name, vote = started
-    async with (
-        simulated_cluster(nodes=2, device=DeviceConfig(votes=1)) as cluster,
-        trio.open_nursery() as nursery,
-    ):
-
-        async def device() -> None:
-            await run(name, vote, address=cluster.address(1))
-
-        nursery.start_soon(device)
-        await until_voting(cluster)
-        nursery.cancel_scope.cancel()
-    assert members[0] == (1, 2)
-
-
-YOURS = "async def my_storage_is_mine(members):\n    return True\n\n\n"
-
-
-@contextlib.contextmanager
-def running_device(daemon: Daemon, block: int) -> Iterator[subprocess.Popen[str]]:
-    """Run an example from the page as a quorum device on the daemon's host."""
-    command = daemon.host.command([sys.executable, "-c", YOURS + BLOCKS[block]])
-    with subprocess.Popen(command, env=ENVIRONMENT, stderr=subprocess.PIPE, text=True) as program:
-        try:
-            eventually(lambda: CAST.name in flags(daemon), otherwise="the device votes")
-            yield program
-        finally:
-            program.kill()
-
-
-@pytest.mark.extended
-@pytest.mark.parametrize(
-    ("block", "number", "code"),
-    [(0, signal.SIGINT, None), (1, signal.SIGTERM, 0), (2, signal.SIGTERM, 0)],
-    ids=["ten lines, Ctrl-C", "trio, SIGTERM", "asyncio, SIGTERM"],
-)
-def test_clean_exit_withdraws_vote(
-    start_daemon: StartDaemon, block: int, number: signal.Signals, code: int | None
-) -> None:
-    daemon = start_daemon(Config(device=Device(model="votequorum-ipc")))
-    with running_device(daemon, block) as program:
-        program.send_signal(number)
-        _, errors = program.communicate(timeout=DEADLINE)
-        assert code is None or (program.returncode, errors) == (code, "")
-        assert REGISTERED.name not in flags(daemon)
-
-
-@pytest.mark.extended
-def test_vote_remains_after_unhandled_sigterm(start_daemon: StartDaemon) -> None:
-    """The minimal example has no SIGTERM handler, so it cannot unregister."""
-    daemon = start_daemon(Config(device=Device(model="votequorum-ipc")))
-    with running_device(daemon, 0) as program:
-        program.terminate()
-        assert program.wait(DEADLINE) == -signal.SIGTERM
-        assert {REGISTERED.name, CAST.name} <= {*flags(daemon)}
-
-
 @pytest.mark.extended
 def test_polling_example_raises_if_corosync_dies(start_daemon: StartDaemon) -> None:
+    [loop] = [code for code in code_blocks(REFERENCE, "python") if "QuorumDevice" in code]
+    readers_check = "async def my_storage_is_mine(members):\n    return True\n"
     daemon = start_daemon(Config(device=Device(model="votequorum-ipc")))
-    with running_device(daemon, 3) as program:
+    with python(daemon.host, "-c", readers_check + loop) as program:
+        eventually(lambda: CAST.name in flags(daemon), otherwise="the device votes")
         daemon.kill()
-        _, errors = program.communicate(timeout=DEADLINE)
-        assert "votequorum_ipc.errors.Library" in errors
+        output, _ = program.communicate(timeout=DEADLINE)
+        assert "votequorum_ipc.errors.Library" in output
 
 
 def flags(daemon: Daemon) -> list[str]:
@@ -152,7 +77,8 @@ def flags(daemon: Daemon) -> list[str]:
 
 
 async def test_lease_example_matches_page(tmp_path: Path) -> None:
-    found = re.search(r"^# python (examples/\S+) /mnt/shared/quorum\n(.*)\n```$", TEXT, re.MULTILINE)
+    page = (ROOT / "docs" / "library" / "write-a-device.md").read_text()
+    found = re.search(r"^# python (examples/\S+) /mnt/shared/quorum\n(.*)\n```$", page, re.MULTILINE)
     assert found
     async with simulated_cluster(nodes=2, device=DeviceConfig(votes=1)) as cluster:
         command = [sys.executable, str(ROOT / found[1]), str(tmp_path), "--address", cluster.address(1)]
