@@ -7,9 +7,9 @@ the task order. Whenever a program receives a result, we check that result again
 - `schedule` runs trio with a virtual clock and a seeded task order.
 - `plan` turns a seed into a plan.
 - `world` runs the cluster, injects faults, and records what each node knew and announced at each time.
-- `claims` has the invariants for views, statuses and device votes.
+- `invariants` has the invariants for views, statuses and device votes.
 - `actors` has the client programs: watchers, status readers and quorum devices.
 - `history` runs one plan and returns the outcome.
-- `defects` deliberately injects bugs into the library, to check that the claims catch them.
+- `defects` deliberately injects bugs into the library, to check that the invariants catch them.
 - `callers` is a second simulation, which also draws how the program calls: backend, timeouts, threads.
 """

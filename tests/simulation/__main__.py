@@ -18,16 +18,18 @@ from typing import Final, NamedTuple
 
 from .callers import history as caller_history
 from .callers import plan as caller_plan
-from .defects import DEFECTS
+from .defects import DEFECTS, Defect
 from .history import Outcome, run
-from .plan import plan
+from .plan import generate_plan
 
-SHOWN: Final = 25
+TRACE_LINES: Final = 25
 """The number of trace lines to print for a violation."""
 
 
-PROGRESS: Final = 500
+PROGRESS_INTERVAL: Final = 500
 """The number of histories between progress reports."""
+
+MAX_HISTORIES_PER_DEFECT: Final = 300
 
 
 class Simulation(NamedTuple):
@@ -38,13 +40,15 @@ class Simulation(NamedTuple):
     command: str
 
 
-FAULTS: Final = Simulation(plan, run, "python -m tests.simulation")
-CALLERS: Final = Simulation(caller_plan.plan, caller_history.run, "python -m tests.simulation --callers")
+FAULTS: Final = Simulation(generate_plan, run, "python -m tests.simulation")
+CALLERS: Final = Simulation(
+    caller_plan.generate_plan, caller_history.run, "python -m tests.simulation --callers"
+)
 
 
 def summary(outcome: Outcome, simulation: Simulation = FAULTS) -> str:
     """A violation, with the end of its trace."""
-    shown = outcome.trace[-SHOWN:]
+    shown = outcome.trace[-TRACE_LINES:]
     return "\n".join(
         [
             f"seed {outcome.seed}: {outcome.violation}",
@@ -60,7 +64,7 @@ def replay(simulation: Simulation, seed: int) -> int:
     outcome = simulation.run(seed)
     print(*outcome.trace, sep="\n")
     print(f"seed {seed}: {outcome.violation or 'nothing found'}")
-    return int(outcome.violation is not None)
+    return 0 if outcome.violation is None else 1
 
 
 def histories(simulation: Simulation, seeds: Sequence[int], workers: int) -> Iterator[Outcome]:
@@ -72,22 +76,27 @@ def histories(simulation: Simulation, seeds: Sequence[int], workers: int) -> Ite
         yield from pool.imap_unordered(simulation.run, seeds, chunksize=5)
 
 
-def check_claims(first: int, most: int) -> int:
+def check_defects(first: int, limit: int) -> int:
     """Inject each defect in turn, and print how many histories it takes to find it."""
-    missed = 0
+    exit_status = 0
     for name, defect in DEFECTS.items():
-        count, outcome = 0, None
-        while count < most and (outcome is None or outcome.violation is None):
-            with defect():
-                outcome = run(first + count)
-            count += 1
-        found = outcome is not None and outcome.violation is not None
-        missed += not found
-        print(
-            f"{name}: {f'found by history {count}' if found else f'not found in {count} histories'}",
-            flush=True,
-        )
-    return int(missed > 0)
+        count = histories_until_found(defect, first, limit)
+        if count is None:
+            exit_status = 1
+            print(f"{name}: not found in {limit} histories", flush=True)
+        else:
+            print(f"{name}: found by history {count}", flush=True)
+    return exit_status
+
+
+def histories_until_found(defect: Defect, first: int, limit: int) -> int | None:
+    """Return how many histories it takes to find a defect, or None if `limit` histories miss it."""
+    for count, seed in enumerate(range(first, first + limit), start=1):
+        with defect():
+            outcome = run(seed)
+        if outcome.violation is not None:
+            return count
+    return None
 
 
 def main() -> int:
@@ -96,37 +105,41 @@ def main() -> int:
     parser.add_argument("--histories", type=int, default=1000)
     parser.add_argument("--first", type=int, default=random.randrange(1 << 30), help="the first seed")
     kind = parser.add_mutually_exclusive_group()
-    kind.add_argument("--defects", action="store_true", help="check the claims on seeded defects")
+    kind.add_argument("--defects", action="store_true", help="check that injected defects are found")
     kind.add_argument("--callers", action="store_true", help="draw the behavior of the caller")
     parser.add_argument("--workers", type=int, default=2)
-    chosen = parser.parse_args()
-    simulation = CALLERS if chosen.callers else FAULTS
-    if chosen.seed is not None:
-        return replay(simulation, chosen.seed)
-    if chosen.defects:
-        return check_claims(chosen.first, min(chosen.histories, 300))
-    began, counts, found = time.monotonic(), collections.Counter[str](), 0
-    print(f"{chosen.histories} histories from seed {chosen.first} on", flush=True)
-    seeds = range(chosen.first, chosen.first + chosen.histories)
-    for outcome in histories(simulation, seeds, chosen.workers):
+    options = parser.parse_args()
+    simulation = CALLERS if options.callers else FAULTS
+    if options.seed is not None:
+        return replay(simulation, options.seed)
+    if options.defects:
+        return check_defects(options.first, min(options.histories, MAX_HISTORIES_PER_DEFECT))
+    started_at = time.monotonic()
+    counts = collections.Counter[str]()
+    violations = 0
+    print(f"{options.histories} histories starting at seed {options.first}", flush=True)
+    seeds = range(options.first, options.first + options.histories)
+    for outcome in histories(simulation, seeds, options.workers):
         counts += collections.Counter(
             histories=1,
             faults=outcome.faults,
-            answers=outcome.answers,
+            results=outcome.results,
             votes=outcome.votes,
             seconds=round(outcome.seconds),
         )
         if outcome.violation is not None:
-            found += 1
+            violations += 1
             print(summary(outcome, simulation), flush=True)
-        if counts["histories"] % PROGRESS == 0:
-            print(f"{counts['histories']} of {chosen.histories} histories: {found} violations", flush=True)
+        if counts["histories"] % PROGRESS_INTERVAL == 0:
+            print(
+                f"{counts['histories']} of {options.histories} histories: {violations} violations", flush=True
+            )
     print(
-        f"{counts['histories']} histories, {counts['faults']} faults, {counts['answers']} answers, "
-        f"{counts['votes']} votes of devices, {counts['seconds'] / 3600:.1f} h of virtual time, in "
-        f"{time.monotonic() - began:.0f} s: {found} violations"
+        f"{counts['histories']} histories, {counts['faults']} faults, {counts['results']} results, "
+        f"{counts['votes']} device votes, {counts['seconds'] / 3600:.1f} h of virtual time, in "
+        f"{time.monotonic() - started_at:.0f} s: {violations} violations"
     )
-    return int(found > 0)
+    return 1 if violations else 0
 
 
 if __name__ == "__main__":

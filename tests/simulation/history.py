@@ -23,12 +23,12 @@ from votequorum_ipc.ipc import exchange
 from votequorum_ipc.node import watch
 
 from . import schedule
-from .actors import Actor, Reading, Voting, Watching, running
-from .claims import SLACK
-from .plan import Fault, Kind, Plan, Step, plan
+from .actors import Actor, DeviceActor, StatusActor, WatcherActor, running
+from .invariants import SLACK
+from .plan import Fault, Plan, ProgramKind, Step, generate_plan
 from .world import SlowConnection, World, open_world
 
-REST: Final = 8.0
+SETTLE_TIME: Final = 8.0
 """How many seconds the cluster runs without faults at the end, on top of any delay caused by a device.
 
 After a daemon has been unresponsive for a long time, its quorum state stays unknown until totem's timeouts
@@ -41,6 +41,7 @@ _LIMITS: Final[dict[str, tuple[Any, str]]] = {
     "changes": (watch, "CHANGE_LIMIT"),
     "event bytes": (exchange, "MAX_UNREAD_EVENT_BYTES"),
 }
+"""The module and the constant for each key of `Plan.limits`."""
 
 
 @dataclass(slots=True)
@@ -50,7 +51,7 @@ class Outcome:
     seed: int
     violation: str | None
     trace: list[str] = field(repr=False)
-    answers: int
+    results: int
     """The number of views and statuses that were checked."""
     votes: int
     """The number of device votes that were checked."""
@@ -61,146 +62,159 @@ class Outcome:
 
 def run(seed: int) -> Outcome:
     """Run the history for a seed, and return its outcome."""
-    chosen = plan(seed)
+    plan = generate_plan(seed)
 
     async def program(clock: MockClock) -> Outcome:
-        return await _carry_out(chosen, clock)
+        return await _run_history(plan, clock)
 
-    with _limited(chosen), slow_daemons(chosen.pace, chosen.seed), quiet():
+    with _lowered_limits(plan), slow_daemons(plan.request_delay, plan.seed), logging_disabled():
         return schedule.run(program, seed)
 
 
 @contextlib.contextmanager
-def quiet() -> Iterator[None]:
+def logging_disabled() -> Iterator[None]:
     """Silence the log: devices log each failed decision, and many fail here."""
-    before = logging.root.manager.disable
+    previous_level = logging.root.manager.disable
     logging.disable(logging.CRITICAL)
     try:
         yield
     finally:
-        logging.disable(before)
+        logging.disable(previous_level)
 
 
 @contextlib.contextmanager
-def _limited(chosen: Plan) -> Iterator[None]:
-    with contextlib.ExitStack() as undo:
-        for name, value in chosen.limits:
+def _lowered_limits(plan: Plan) -> Iterator[None]:
+    with contextlib.ExitStack() as patches:
+        for name, value in plan.limits.items():
             module, constant = _LIMITS[name]
-            undo.callback(setattr, module, constant, getattr(module, constant))
-            setattr(module, constant, value)
+            patches.enter_context(mock.patch.object(module, constant, value))
         yield
 
 
 @contextlib.contextmanager
-def slow_daemons(pace: float, seed: int) -> Iterator[None]:
-    """Make the daemons take up to `pace` seconds for each request."""
-    with contextlib.ExitStack() as undo:
-        if pace:
-            SlowConnection.pace, SlowConnection.chance = pace, random.Random(seed)
-            undo.enter_context(mock.patch.object(daemon_connection, "MAX_BATCH", 1))
-            undo.enter_context(mock.patch.object(daemon_listener, "ServerConnection", SlowConnection))
+def slow_daemons(request_delay: float, seed: int) -> Iterator[None]:
+    """Make the daemons take up to `request_delay` seconds for each request."""
+    with contextlib.ExitStack() as patches:
+        if request_delay:
+            SlowConnection.request_delay = request_delay
+            SlowConnection.rng = random.Random(seed)
+            patches.enter_context(mock.patch.object(daemon_connection, "MAX_BATCH", 1))
+            patches.enter_context(mock.patch.object(daemon_listener, "ServerConnection", SlowConnection))
         yield
 
 
-async def _carry_out(chosen: Plan, clock: MockClock) -> Outcome:
-    async with open_world(chosen, clock) as world:
+async def _run_history(plan: Plan, clock: MockClock) -> Outcome:
+    async with open_world(plan, clock) as world:
         # The actors run inside the world's cancel scope, which is cancelled at the first violation.
-        actors = _actors(world, chosen)
+        actors = _create_actors(world, plan)
         with world.scope:
             try:
-                await _live(world, chosen, actors)
+                await _run_actors(world, plan, actors)
             except Exception as error:
-                world.violate(f"{type(error).__name__}: {error}")
+                world.report_violation(f"{type(error).__name__}: {error}")
                 raise
             finally:
                 for actor in actors:
-                    if isinstance(actor, Watching):
+                    if isinstance(actor, WatcherActor):
                         with trio.CancelScope(shield=True):
                             await actor.watcher.aclose()
-        judged = [actor.claims.judged for actor in actors if not isinstance(actor, Voting)]
-        votes = [actor.claims.judged for actor in actors if isinstance(actor, Voting)]
         return Outcome(
-            chosen.seed, world.violation, world.trace, sum(judged), sum(votes), len(chosen.steps), world.now
+            seed=plan.seed,
+            violation=world.violation,
+            trace=world.trace,
+            results=sum(actor.invariants.checked for actor in actors if not isinstance(actor, DeviceActor)),
+            votes=sum(actor.invariants.checked for actor in actors if isinstance(actor, DeviceActor)),
+            faults=len(plan.steps),
+            seconds=world.now,
         )
 
 
-def _actors(world: World, chosen: Plan) -> list[Actor]:
-    makers: dict[Kind, Callable[..., Actor]] = {
-        Kind.FOLLOW: Watching,
-        Kind.SAMPLE: Watching,
-        Kind.STATUS: Reading,
+def _create_actors(world: World, plan: Plan) -> list[Actor]:
+    actor_classes: dict[ProgramKind, Callable[..., Actor]] = {
+        ProgramKind.ITERATE: WatcherActor,
+        ProgramKind.CURRENT: WatcherActor,
+        ProgramKind.STATUS: StatusActor,
     }
-    actors = [makers[program.kind](world, program) for program in chosen.programs]
-    return [*actors, *(Voting(world, program) for program in chosen.devices)]
+    actors = [actor_classes[program.kind](world, program) for program in plan.programs]
+    return [*actors, *(DeviceActor(world, program) for program in plan.devices)]
 
 
-async def _live(world: World, chosen: Plan, actors: list[Actor]) -> None:
-    async with running(actors) as at_work:
-        chance = random.Random(chosen.seed + 1)
+async def _run_actors(world: World, plan: Plan, actors: list[Actor]) -> None:
+    """Run the actors while the faults occur and the cluster settles. Then check the final state."""
+    async with running(actors) as actors_scope:
+        rng = random.Random(plan.seed + 1)
         async with trio.open_nursery() as nursery:
-            for step in chosen.steps:
+            for step in plan.steps:
                 await trio.sleep(max(step.at - world.now, 0))
-                world.log(f"{step.fault.value} node {step.node}, {step.number:g} {step.groups or ''}")
+                world.log(step.describe())
                 if step.fault is Fault.HANG:
                     nursery.start_soon(_hang, world, step)
                 else:
-                    _happen(world, step, actors, chance)
+                    _inject_fault(world, step, actors, rng)
             nursery.cancel_scope.cancel()
-        await _come_to_rest(world, chosen, actors)
+        await _repair_and_settle(world, plan, actors)
         for actor in actors:
-            if isinstance(actor, Watching):
-                actor.rest()
-        at_work.cancel()
+            if isinstance(actor, WatcherActor):
+                actor.check_last_view()
+        actors_scope.cancel()
     for actor in actors:
-        await actor.conclude()
+        await actor.check_final_state()
 
 
 async def _hang(world: World, step: Step) -> None:
     world.hang(step.node)
-    await trio.sleep(step.number)
+    await trio.sleep(step.seconds)
     world.resume(step.node)
-    world.log(f"node {step.node} goes on")
+    world.log(f"node {step.node} resumes")
 
 
-def _happen(world: World, step: Step, actors: list[Actor], chance: random.Random) -> None:
-    if step.fault is Fault.STOP:
+def _inject_fault(world: World, step: Step, actors: list[Actor], rng: random.Random) -> None:
+    if step.fault is Fault.STOP_DEVICE:
         for actor in actors:
-            if isinstance(actor, Voting) and actor.program.node == step.node:
-                actor.stop(step.number)
-    elif step.fault is Fault.DROP:
-        world.drop(step.node, chance)
+            if isinstance(actor, DeviceActor) and actor.program.node == step.node:
+                actor.stop(step.seconds)
+    elif step.fault is Fault.DISCONNECT:
+        world.disconnect_client(step.node, rng)
     else:
-        _SIMPLE[step.fault](world, step)
+        _INJECTORS[step.fault](world, step)
 
 
-def _flip(world: World, step: Step) -> None:
-    world.right[step.node] = not world.right[step.node]
+def _reform(world: World, step: Step) -> None:
+    if world.is_up(step.node):
+        world.reform(step.node)
 
 
-_SIMPLE: Final[dict[Fault, Callable[[World, Step], None]]] = {
-    Fault.CUT: lambda world, step: world.partition(*step.groups),
+def _flip_decision(world: World, step: Step) -> None:
+    world.device_decision[step.node] = not world.device_decision[step.node]
+
+
+_INJECTORS: Final[dict[Fault, Callable[[World, Step], None]]] = {
+    Fault.PARTITION: lambda world, step: world.partition(*step.groups),
     Fault.HEAL: lambda world, _: world.heal(),
     Fault.KILL: lambda world, step: world.kill(step.node),
     Fault.START: lambda world, step: world.up(step.node),
     Fault.LEAVE: lambda world, step: world.leave(step.node),
-    Fault.REFORM: lambda world, step: world.reform(step.node) if world.is_up(step.node) else None,
-    Fault.FLOOD: lambda world, step: world.flood(step.node, int(step.number)),
-    Fault.JUMP: lambda world, step: world.jump(step.number),
-    Fault.EXPECT: lambda world, step: world.operate(step.node, SetExpected(int(step.number))),
-    Fault.VOTES: lambda world, step: world.operate(step.node, SetVotes(step.node, int(step.number))),
-    Fault.FLIP: _flip,
-    Fault.RELOAD: lambda world, step: world.change_configuration(step.node, int(step.number)),
+    Fault.REFORM: _reform,
+    Fault.FLOOD: lambda world, step: world.flood(step.node, step.count),
+    Fault.CLOCK_JUMP: lambda world, step: world.jump_clock(step.seconds),
+    Fault.SET_EXPECTED: lambda world, step: world.send_operator_request(step.node, SetExpected(step.votes)),
+    Fault.SET_VOTES: lambda world, step: world.send_operator_request(
+        step.node, SetVotes(step.node, step.votes)
+    ),
+    Fault.FLIP_DECISION: _flip_decision,
+    Fault.RELOAD: lambda world, step: world.change_configuration(step.node, step.change),
 }
 
 
-async def _come_to_rest(world: World, chosen: Plan, actors: list[Actor]) -> None:
-    world.log("the world comes to rest")
-    for nodeid in chosen.config.nodeids:
+async def _repair_and_settle(world: World, plan: Plan, actors: list[Actor]) -> None:
+    """Repair all faults, and wait until the programs must know the final state."""
+    world.log("all faults are repaired")
+    for nodeid in plan.config.nodeids:
         world.resume(nodeid)
     world.heal()
-    world.up(*chosen.config.nodeids)
-    world.resting.set()
-    await trio.sleep(world.sync_timeout + REST)
+    world.up(*plan.config.nodeids)
+    world.faults_over.set()
+    await trio.sleep(world.sync_timeout + SETTLE_TIME)
     # A device's decisions can still fail, and the programs need a moment to report the resulting change.
     while world.now < (settled_at := world.quorum_announced_at + SLACK):
         await trio.sleep_until(settled_at)

@@ -27,37 +27,49 @@ from votequorum_ipc.types import ValueType
 class Fault(enum.StrEnum):
     """The kinds of fault."""
 
-    CUT = "cut"
+    PARTITION = "partition"
     HEAL = "heal"
     KILL = "kill"
     START = "start"
     LEAVE = "leave"
     REFORM = "reform"
+    """A node's partition forms a new ring with the same members."""
     HANG = "hang"
     """A node's daemon does nothing for a while, as under SIGSTOP."""
     FLOOD = "flood"
     """A burst of changes that is large enough to fill the event ring buffers."""
-    DROP = "drop"
+    DISCONNECT = "disconnect"
     """A daemon closes the connection of one client."""
-    JUMP = "jump"
+    CLOCK_JUMP = "clock jump"
     """The clock jumps ahead by some seconds, as for a process that was stopped."""
-    EXPECT = "expect"
+    SET_EXPECTED = "set expected"
     """An operator changes the expected votes."""
-    VOTES = "votes"
+    SET_VOTES = "set votes"
     """An operator changes a node's votes."""
-    FLIP = "flip"
+    FLIP_DECISION = "flip decision"
     """A device's decision changes."""
-    STOP = "stop"
+    STOP_DEVICE = "stop device"
     """A device's program exits, and restarts later."""
     RELOAD = "reload"
+    """An operator edits the configuration, and the nodes reload it."""
 
 
-class Kind(enum.StrEnum):
+class ConfigChange(enum.StrEnum):
+    """What an operator edits before a `Fault.RELOAD`."""
+
+    NODE_NAME = "node name"
+    NODE_VOTES = "node votes"
+    DEVICE = "device"
+    """Add a quorum device, or remove it."""
+    EXPECTED_VOTES = "expected votes"
+
+
+class ProgramKind(enum.StrEnum):
     """The kinds of program."""
 
-    FOLLOW = "follow"
+    ITERATE = "iterate"
     """`async for view in watcher`."""
-    SAMPLE = "sample"
+    CURRENT = "current"
     """`await watcher.current()`, from time to time."""
     STATUS = "status"
     """`await cluster_status()`, from time to time."""
@@ -65,39 +77,57 @@ class Kind(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """A fault, its time in virtual seconds, and its details."""
+    """A fault, its time in virtual seconds, and its argument. Each fault takes at most one argument."""
 
     at: float
     fault: Fault
     node: int = 0
-    number: float = 0.0
-    groups: tuple[tuple[int, ...], ...] = ()
+    groups: tuple[tuple[int, ...], ...] | None = None
+    """The sides of a `PARTITION`."""
+    seconds: float | None = None
+    """The duration of a `HANG`, a `CLOCK_JUMP` or a `STOP_DEVICE`."""
+    count: int | None = None
+    """The number of changes in a `FLOOD`."""
+    votes: int | None = None
+    """The new value for `SET_EXPECTED` or `SET_VOTES`."""
+    change: ConfigChange | None = None
+    """The edit that precedes a `RELOAD`."""
+
+    def describe(self) -> str:
+        """Return the step's line in a trace."""
+        text = f"{self.fault} node {self.node}"
+        for name in ("groups", "seconds", "count", "votes", "change"):
+            value = getattr(self, name)
+            if value is not None:
+                text += f", {name} {value}"
+        return text
 
 
 @dataclass(frozen=True, slots=True)
 class Program:
-    """A program on a node. `pause` is the time between two queries, in seconds."""
+    """A program on a node. `interval` is the time between two queries, in seconds."""
 
     name: str
-    kind: Kind
+    kind: ProgramKind
     node: int
     seed: int
-    pause: float
+    interval: float
     patience: float
     require_provider: bool
-    cancels: float
+    cancel_rate: float
     """The fraction of queries that are cancelled at a random checkpoint."""
 
 
 @dataclass(frozen=True, slots=True)
 class DeviceProgram:
-    """A program that runs a quorum device. Its decisions take up to `thinking` seconds, or fail, or hang."""
+    """A program that runs a quorum device."""
 
     node: int
     seed: int
     interval: float
-    thinking: float
-    failing: float
+    decision_time: float
+    """The maximum duration of a decision that succeeds, in seconds."""
+    failure_rate: float
     """The fraction of decisions that raise an exception or hang."""
     master_wins: bool
     leave_registered: bool
@@ -107,8 +137,8 @@ class DeviceProgram:
 class Plan:
     """Everything that is needed to run a history.
 
-    `pace` is the maximum time that a daemon takes to handle a request, in seconds. `limits` has a (name,
-    value) pair for each of the library's limits that this history lowers.
+    `request_delay` is the maximum time that a daemon takes to handle a request, in seconds. `limits` has the
+    value of each of the library's limits that this history lowers.
     """
 
     seed: int
@@ -118,12 +148,15 @@ class Plan:
     programs: tuple[Program, ...]
     devices: tuple[DeviceProgram, ...]
     steps: tuple[Step, ...]
-    pace: float
-    limits: tuple[tuple[str, int], ...]
+    request_delay: float
+    limits: dict[str, int]
 
+
+_FIRST_FAULT_AT: Final = 0.2
+"""The earliest time of a fault, in seconds."""
 
 _WEIGHTS: Final = {
-    Fault.CUT: 10,
+    Fault.PARTITION: 10,
     Fault.HEAL: 8,
     Fault.KILL: 6,
     Fault.START: 10,
@@ -131,38 +164,40 @@ _WEIGHTS: Final = {
     Fault.REFORM: 4,
     Fault.HANG: 8,
     Fault.FLOOD: 4,
-    Fault.DROP: 5,
-    Fault.JUMP: 4,
-    Fault.EXPECT: 5,
-    Fault.VOTES: 4,
-    Fault.FLIP: 8,
-    Fault.STOP: 4,
+    Fault.DISCONNECT: 5,
+    Fault.CLOCK_JUMP: 4,
+    Fault.SET_EXPECTED: 5,
+    Fault.SET_VOTES: 4,
+    Fault.FLIP_DECISION: 8,
+    Fault.STOP_DEVICE: 4,
     Fault.RELOAD: 3,
 }
 
 
-def plan(seed: int) -> Plan:
+def generate_plan(seed: int) -> Plan:
     """Generate the plan for a seed."""
-    chance = random.Random(seed)
-    config = _config(chance)
+    rng = random.Random(seed)
+    config = _valid_config(rng)
     nodeids = config.nodeids
-    latency = Latency(0.0005, chance.choice([0.002, 0.02, 0.1]), seed) if chance.random() < 0.5 else None
+    latency = None
+    if rng.random() < 0.5:
+        latency = Latency(0.0005, rng.choice([0.002, 0.02, 0.1]), seed)
     return Plan(
         seed=seed,
         config=config,
-        transport=chance.choice(["shm", "shm", "socket"]),
+        transport=rng.choice(["shm", "shm", "socket"]),
         latency=latency,
-        programs=tuple(_program(chance, number, nodeids) for number in range(chance.randint(1, 3))),
-        devices=_devices(chance, config),
-        steps=tuple(_steps(chance, nodeids)),
-        pace=chance.choice([0.0, 0.0, 0.001, 0.01]),
-        limits=_limits(chance),
+        programs=tuple(_random_program(rng, number, nodeids) for number in range(rng.randint(1, 3))),
+        devices=_random_devices(rng, config),
+        steps=tuple(_random_steps(rng, nodeids)),
+        request_delay=rng.choice([0.0, 0.0, 0.001, 0.01]),
+        limits=_random_limits(rng),
     )
 
 
-def _config(chance: random.Random) -> ClusterConfig:
+def _valid_config(rng: random.Random) -> ClusterConfig:
     while True:
-        config = _any_config(chance)
+        config = _random_config(rng)
         try:
             effective_rules(config)
         except ConfigurationError:
@@ -170,128 +205,127 @@ def _config(chance: random.Random) -> ClusterConfig:
         return config
 
 
-def _any_config(chance: random.Random) -> ClusterConfig:
-    count = chance.choice([1, 2, 2, 2, 3, 3, 3, 4])
+def _random_config(rng: random.Random) -> ClusterConfig:
+    count = rng.choice([1, 2, 2, 2, 3, 3, 3, 4])
     nodes = tuple(
-        NodeConfig(nodeid, votes=chance.choice([1, 1, 1, 2]) if count > 2 else 1, name=f"node{nodeid}")
+        NodeConfig(nodeid, votes=rng.choice([1, 1, 1, 2]) if count > 2 else 1, name=f"node{nodeid}")
         for nodeid in range(1, count + 1)
     )
     options: dict[str, Any] = {}
-    if count == 2 and chance.random() < 0.5:
+    if count == 2 and rng.random() < 0.5:
         options["two_node"] = True
     for option in QUORUM_OPTIONS:
         is_flag = option.type is ValueType.UINT8 and option.name not in ("two_node", "auto_tie_breaker")
-        if is_flag and chance.random() < 0.12:
+        if is_flag and rng.random() < 0.12:
             options[option.name] = True
-    if chance.random() < 0.12:
-        options["auto_tie_breaker"] = chance.choice([TieBreaker.LOWEST, TieBreaker.HIGHEST])
+    if rng.random() < 0.12:
+        options["auto_tie_breaker"] = rng.choice([TieBreaker.LOWEST, TieBreaker.HIGHEST])
     if options.get("last_man_standing"):
-        options["last_man_standing_window"] = chance.choice([500, 3000])
-    if chance.random() < 0.4:
+        options["last_man_standing_window"] = rng.choice([500, 3000])
+    if rng.random() < 0.4:
         options["device"] = DeviceConfig(
-            votes=chance.choice([1, 1, max(count - 1, 1)]),
-            timeout=chance.choice([1500, 3000, 10_000]),
-            sync_timeout=chance.choice([1000, 1000, 3000, 3000, 3000, 12_000]),
+            votes=rng.choice([1, 1, max(count - 1, 1)]),
+            timeout=rng.choice([1500, 3000, 10_000]),
+            sync_timeout=rng.choice([1000, 1000, 3000, 3000, 3000, 12_000]),
         )
-    if chance.random() < 0.06:
+    if rng.random() < 0.06:
         options = {"provider": ""}
     return ClusterConfig(nodes=nodes, **options)
 
 
-def _program(chance: random.Random, number: int, nodeids: tuple[int, ...]) -> Program:
-    kind = chance.choice([Kind.FOLLOW, Kind.FOLLOW, Kind.SAMPLE, Kind.SAMPLE, Kind.STATUS])
-    pauses = [0.3, 1.0, 4.0] if kind is Kind.STATUS else [0.02, 0.3, 1.0, 4.0]
+def _random_program(rng: random.Random, number: int, nodeids: tuple[int, ...]) -> Program:
+    kind = rng.choice(
+        [
+            ProgramKind.ITERATE,
+            ProgramKind.ITERATE,
+            ProgramKind.CURRENT,
+            ProgramKind.CURRENT,
+            ProgramKind.STATUS,
+        ]
+    )
+    intervals = [0.3, 1.0, 4.0] if kind is ProgramKind.STATUS else [0.02, 0.3, 1.0, 4.0]
     return Program(
         name=f"{kind.value}{number}",
         kind=kind,
-        node=chance.choice(nodeids),
-        seed=chance.getrandbits(32),
-        pause=chance.choice(pauses),
-        patience=chance.choice([0.5, 2.0, 5.0, 40.0]),
-        require_provider=chance.random() < 0.8,
-        cancels=chance.choice([0.0, 0.0, 0.3, 0.7]),
+        node=rng.choice(nodeids),
+        seed=rng.getrandbits(32),
+        interval=rng.choice(intervals),
+        patience=rng.choice([0.5, 2.0, 5.0, 40.0]),
+        require_provider=rng.random() < 0.8,
+        cancel_rate=rng.choice([0.0, 0.0, 0.3, 0.7]),
     )
 
 
-def _devices(chance: random.Random, config: ClusterConfig) -> tuple[DeviceProgram, ...]:
+def _random_devices(rng: random.Random, config: ClusterConfig) -> tuple[DeviceProgram, ...]:
     if config.device is None or not config.provider:
         return ()
-    master_wins = chance.random() < 0.3
+    master_wins = rng.random() < 0.3
     return tuple(
         DeviceProgram(
             node=nodeid,
-            seed=chance.getrandbits(32),
-            interval=chance.choice([1.0, 2.0]),
-            thinking=chance.choice([0.0, 0.01, 0.3]),
-            failing=chance.choice([0.0, 0.0, 0.2]),
+            seed=rng.getrandbits(32),
+            interval=rng.choice([1.0, 2.0]),
+            decision_time=rng.choice([0.0, 0.01, 0.3]),
+            failure_rate=rng.choice([0.0, 0.0, 0.2]),
             master_wins=master_wins,
-            leave_registered=chance.random() < 0.2,
+            leave_registered=rng.random() < 0.2,
         )
         for nodeid in config.nodeids
-        if chance.random() < 0.7
+        if rng.random() < 0.7
     )
 
 
-def _limits(chance: random.Random) -> tuple[tuple[str, int], ...]:
-    limits = {"batch": chance.choice([1, 2, 5, 50, 50])}
-    if chance.random() < 0.2:
-        limits["queued bytes"] = chance.choice([2048, 20_000])
-    if chance.random() < 0.2:
-        limits["changes"] = chance.choice([3, 20])
-    if chance.random() < 0.1:
-        limits["event bytes"] = chance.choice([4096, 30_000])
-        # An overflow causes a reconnect. If `Lost` were then dropped, the claims could not explain the gap.
+def _random_limits(rng: random.Random) -> dict[str, int]:
+    limits = {"batch": rng.choice([1, 2, 5, 50, 50])}
+    if rng.random() < 0.2:
+        limits["queued bytes"] = rng.choice([2048, 20_000])
+    if rng.random() < 0.2:
+        limits["changes"] = rng.choice([3, 20])
+    if rng.random() < 0.1:
+        limits["event bytes"] = rng.choice([4096, 30_000])
+        # An overflow causes a reconnect. If `Lost` were then dropped, no check could explain the gap.
         limits.pop("changes", None)
-    return tuple(limits.items())
+    return limits
 
 
-def _steps(chance: random.Random, nodeids: tuple[int, ...]) -> list[Step]:
-    faults, weights = list(_WEIGHTS), list(_WEIGHTS.values())
-    pace = chance.choice([0.05, 0.3, 1.0])
-    steps, at = [], 0.2
-    for _ in range(chance.randint(4, 20)):
+def _random_steps(rng: random.Random, nodeids: tuple[int, ...]) -> list[Step]:
+    faults = list(_WEIGHTS)
+    weights = list(_WEIGHTS.values())
+    mean_gap = rng.choice([0.05, 0.3, 1.0])
+    steps = []
+    at = _FIRST_FAULT_AT
+    for _ in range(rng.randint(4, 20)):
         # Some faults immediately follow the previous fault.
-        at += 0.0 if chance.random() < 0.15 else chance.expovariate(1 / pace)
-        fault = chance.choices(faults, weights)[0]
-        step = Step(round(at, 6), fault, chance.choice(nodeids))
-        steps.append(_DETAILS.get(fault, _plain)(chance, step, nodeids))
+        if rng.random() >= 0.15:
+            at += rng.expovariate(1 / mean_gap)
+        fault = rng.choices(faults, weights)[0]
+        step = Step(round(at, 6), fault, rng.choice(nodeids))
+        steps.append(_with_argument(rng, step, nodeids))
     return steps
 
 
-def _plain(_chance: random.Random, step: Step, _nodeids: tuple[int, ...]) -> Step:
-    return step
+def _with_argument(rng: random.Random, step: Step, nodeids: tuple[int, ...]) -> Step:
+    """Choose the argument of the step's fault, if it takes one."""
+    match step.fault:
+        case Fault.PARTITION:
+            return replace(step, groups=_random_groups(rng, nodeids))
+        case Fault.HANG | Fault.CLOCK_JUMP | Fault.STOP_DEVICE:
+            seconds = rng.choice([0.02, 0.5, 3.0, 20.0]) * rng.uniform(0.5, 1.5)
+            return replace(step, seconds=round(seconds, 6))
+        case Fault.FLOOD:
+            return replace(step, count=rng.choice([10, 40, 150]))
+        case Fault.SET_EXPECTED | Fault.SET_VOTES:
+            return replace(step, votes=rng.randint(0, len(nodeids) + 2))
+        case Fault.RELOAD:
+            return replace(step, change=rng.choice(list(ConfigChange)))
+        case _:
+            return step
 
 
-def _cut(chance: random.Random, step: Step, nodeids: tuple[int, ...]) -> Step:
-    groups: tuple[list[int], ...] = ([], [], [])
+def _random_groups(rng: random.Random, nodeids: tuple[int, ...]) -> tuple[tuple[int, ...], ...]:
+    """Divide the nodes into at most three groups. The third group is the least likely."""
+    groups: list[list[int]] = [[], [], []]
     for nodeid in nodeids:
-        chance.choice(groups[: chance.choice([2, 2, 3])]).append(nodeid)
-    return replace(step, groups=tuple(tuple(group) for group in groups if group))
-
-
-def _seconds(chance: random.Random, step: Step, _nodeids: tuple[int, ...]) -> Step:
-    return replace(step, number=round(chance.choice([0.02, 0.5, 3.0, 20.0]) * chance.uniform(0.5, 1.5), 6))
-
-
-def _count(chance: random.Random, step: Step, _nodeids: tuple[int, ...]) -> Step:
-    return replace(step, number=chance.choice([10, 40, 150]))
-
-
-def _votes(chance: random.Random, step: Step, nodeids: tuple[int, ...]) -> Step:
-    return replace(step, number=chance.randint(0, len(nodeids) + 2))
-
-
-def _reload(chance: random.Random, step: Step, _nodeids: tuple[int, ...]) -> Step:
-    return replace(step, number=chance.randint(0, 3))
-
-
-_DETAILS: Final = {
-    Fault.CUT: _cut,
-    Fault.HANG: _seconds,
-    Fault.JUMP: _seconds,
-    Fault.STOP: _seconds,
-    Fault.FLOOD: _count,
-    Fault.EXPECT: _votes,
-    Fault.VOTES: _votes,
-    Fault.RELOAD: _reload,
-}
+        candidates = groups[: rng.choice([2, 2, 3])]
+        rng.choice(candidates).append(nodeid)
+    return tuple(tuple(group) for group in groups if group)

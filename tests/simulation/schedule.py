@@ -28,16 +28,19 @@ CAN_SEED_SCHEDULER = hasattr(_run, "_r") and hasattr(_run, "_ALLOW_DETERMINISTIC
 
 
 def run(program: Callable[[MockClock], Awaitable[T]], seed: int) -> T:
-    """Run a program under trio; it gets its clock, which starts at 0."""
+    """Run a program under trio; it receives the clock, which starts at 0."""
     clock = MockClock(autojump_threshold=0)
-    with _one_order(seed):
+    with _deterministic(seed):
         return trio.run(program, clock, clock=clock)
 
 
 @contextlib.contextmanager
-def _one_order(seed: int) -> Iterator[None]:
-    chance, shuffled, sorts = random.getstate(), _run._r.getstate(), _run._ALLOW_DETERMINISTIC_SCHEDULING
-    collects = gc.isenabled()
+def _deterministic(seed: int) -> Iterator[None]:
+    """Seed `random` and trio's scheduler, and disable the garbage collector, until the block exits."""
+    random_state = random.getstate()
+    scheduler_state = _run._r.getstate()
+    was_deterministic = _run._ALLOW_DETERMINISTIC_SCHEDULING
+    gc_was_enabled = gc.isenabled()
     gc.collect()
     gc.disable()
     random.seed(seed)
@@ -46,10 +49,10 @@ def _one_order(seed: int) -> Iterator[None]:
     try:
         yield
     finally:
-        _run._ALLOW_DETERMINISTIC_SCHEDULING = sorts  # type: ignore[misc]
-        _run._r.setstate(shuffled)
-        random.setstate(chance)
-        if collects:
+        _run._ALLOW_DETERMINISTIC_SCHEDULING = was_deterministic  # type: ignore[misc]
+        _run._r.setstate(scheduler_state)
+        random.setstate(random_state)
+        if gc_was_enabled:
             gc.enable()
 
 
@@ -57,14 +60,14 @@ class CancelAt(trio.abc.Instrument):
     """Cancels a scope after the task that created this instrument has taken `steps` more steps."""
 
     def __init__(self, steps: int, scope: trio.CancelScope) -> None:
-        self._left = steps
+        self._steps_left = steps
         self._scope = scope
         self._task = trio.lowlevel.current_task()
 
     def after_task_step(self, task: trio.lowlevel.Task) -> None:
         if task is self._task:
-            self._left -= 1
-            if self._left == 0:
+            self._steps_left -= 1
+            if self._steps_left == 0:
                 self._scope.cancel()
 
 

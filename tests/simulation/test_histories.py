@@ -1,4 +1,4 @@
-"""Runs a few histories as part of the test suite, and tests that the claims catch bugs."""
+"""Runs a few histories as part of the test suite, and tests that the checks catch bugs."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from .schedule import CAN_SEED_SCHEDULER
 pytestmark = pytest.mark.skipif(not CAN_SEED_SCHEDULER, reason="this trio has no hooks to seed its scheduler")
 
 FIRST_SEED = 7_000_000
-"""The start of a long range of seeds whose histories satisfy all claims."""
+"""The start of a long range of seeds whose histories satisfy all invariants."""
 
 
 @pytest.mark.extended
@@ -32,19 +32,19 @@ def test_random_cluster_scenario_keeps_invariants(number: int) -> None:
 REGRESSION_SEEDS = {
     3_002_077: "only the quorum connection was closed, and the last membership change omitted a restart",
     7_000_280: "a reload excluded a device that was about to register again, and its name stayed registered",
-    30_000_074: "two other nodes changed between their answers, and a view had one before and one after",
+    30_000_074: "two other nodes changed between their responses, and a view had one before and one after",
     311_707_492: "the final check came just after a failing device had changed the quorum state",
-    457_288_969: "the claims missed that Lost and Connected were among the dropped changes",
-    554_696_065: "the claims missed that a reload notification restarts the timeout",
+    457_288_969: "the checks missed that Lost and Connected were among the dropped changes",
+    554_696_065: "the checks missed that a reload notification restarts the timeout",
     555_000_007: "the first query after a reconnect was repeated, and reported a change before Connected",
-    555_000_041: "the claims misjudged a first view without a status, which a cancelled call had read",
+    555_000_041: "the checks misjudged a first view without a status, which a cancelled call had read",
     556_000_065: "a call was cancelled while it closed a dead connection, and the loss was never reported",
-    627_133_732: "the claims missed a reload during a hang that ended before the call did",
-    787_522_781: "the claims missed the changes that a cancelled anext had saved",
-    900_104_758: "the claims missed a former member from a first status that a cancelled call had read",
-    938_729_252: "the claims missed a former member from a first view with a pending decision",
-    1_054_414_840: "a device restarted at once, corosync lost its name, and its vote stayed in place",
-    1_054_419_232: "the claims missed that the watcher knew the device of a former member",
+    627_133_732: "the checks missed a reload during a hang that ended before the call did",
+    787_522_781: "the checks missed the changes that a cancelled anext had saved",
+    900_104_758: "the checks missed a former member from a first status that a cancelled call had read",
+    938_729_252: "the checks missed a former member from a first view with a pending decision",
+    1_054_414_840: "a device restarted immediately, corosync lost its name, and its vote stayed in place",
+    1_054_419_232: "the checks missed that the watcher knew the device of a former member",
 }
 """Seeds that have found a bug in the past."""
 

@@ -1,9 +1,9 @@
 """The simulator, extended to record the model's state and to simulate hangs.
 
 A node's state only changes when the engine delivers the model's outputs, so that's where we record it. A
-`Fact` holds everything that a query could return, and is valid until the node's next `Fact`. We also record
-the events that each node announces, using a tracker that is connected directly to the model. None of this
-goes through the code under test.
+`Snapshot` holds everything that a query could return, and is valid until the node's next `Snapshot`. We also
+record the events that each node announces, using a tracker that is connected directly to the model. None of
+this goes through the code under test.
 
 A hung daemon doesn't accept connections, read requests or send anything. The cluster continues without
 waiting for it. When the daemon resumes, it sends everything that was announced in the meantime. The only
@@ -62,84 +62,93 @@ from votequorum_ipc.types import (
     RingId,
 )
 
-from .plan import Fault, Kind, Plan, Program
+from .plan import ConfigChange, Fault, Plan, Program, ProgramKind
 
-Announced = QuorumNodelistNotification | QuorumV1Notification | ExpectedVotesNotification
+Announcement = QuorumNodelistNotification | QuorumV1Notification | ExpectedVotesNotification
 """The events from a node that must be reflected in a view's changes."""
 
 RELOADED_DEVICE: Final = DeviceConfig(votes=1, timeout=3000, sync_timeout=3000)
 """The device that a reload adds if the configuration has none."""
 
-RESTING_PAUSE: Final = 7.0
-"""The seconds between a program's queries once the faults have stopped. Doesn't apply to `Kind.FOLLOW`."""
+SETTLING_INTERVAL: Final = 7.0
+"""The seconds between a program's queries once the faults have stopped, unless the program iterates."""
+
+SETTLING_ITERATION_INTERVAL: Final = 0.1
+"""The same interval for a program that iterates."""
+
+_ROUNDING_ERROR: Final = 1e-6
+"""Two times that differ by less than this many seconds may be the same."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Fact:
-    """A node's state from `since` until its next fact. `position` counts the events announced before it."""
+class Snapshot:
+    """A node's state from `since` until its next snapshot."""
 
     since: float
     position: int
+    """The number of events that the node had announced before."""
     quorum_type: QuorumType
     quorate: bool
     ring_id: RingId
     members: tuple[int, ...]
-    own: NodeInfo | None
-    infos: dict[int, NodeInfo | None]
+    own_info: NodeInfo | None
+    member_infos: dict[int, NodeInfo | None]
 
-    def is_told_by(self, status: ClusterStatus) -> bool:
-        """Return whether a status matches this fact exactly."""
+    def matches(self, status: ClusterStatus) -> bool:
+        """Return whether a status matches this snapshot exactly."""
         return (
             status.quorum_type == self.quorum_type
-            and self.announces(status)
-            and status.info == self.own
-            and all(member.info == self.infos.get(member.node_id) for member in status.members)
+            and self.matches_quorum_state(status)
+            and status.info == self.own_info
+            and all(member.info == self.member_infos.get(member.node_id) for member in status.members)
         )
 
-    def announces(self, status: ClusterStatus) -> bool:
+    def matches_quorum_state(self, status: ClusterStatus) -> bool:
         """Whether a status agrees with what the node has announced."""
         members = tuple(member.node_id for member in status.members)
         return (status.quorate, status.ring_id, members) == (self.quorate, self.ring_id, self.members)
 
-    def same_as(self, other: Fact) -> bool:
-        """Return whether two facts are equal apart from their timestamps."""
-        return self._known == other._known
+    def has_same_state(self, other: Snapshot) -> bool:
+        """Return whether two snapshots are equal apart from their timestamps."""
+        return self._state == other._state
 
     @property
-    def _known(self) -> tuple[object, ...]:
-        return self.position, self.quorate, self.ring_id, self.members, self.own, self.infos
+    def _state(self) -> tuple[object, ...]:
+        return self.position, self.quorate, self.ring_id, self.members, self.own_info, self.member_infos
 
 
 @dataclasses.dataclass(slots=True)
-class Life:
-    """One run of a node's daemon, from start to exit, with the events and facts that we recorded."""
+class DaemonRun:
+    """One run of a node's daemon, from start to exit, with the events and snapshots that we recorded."""
 
     nodeid: int
-    events: list[Announced] = dataclasses.field(default_factory=list)
-    facts: list[Fact] = dataclasses.field(default_factory=list)
+    events: list[Announcement] = dataclasses.field(default_factory=list)
+    snapshots: list[Snapshot] = dataclasses.field(default_factory=list)
     ended: bool = False
-    has_dropped_client: bool = False
+    has_disconnected_client: bool = False
 
-    def facts_since(self, question: Question, patience: float = math.inf) -> list[Fact]:
-        """Return the facts that have held since a query started, going back at most `patience` seconds."""
-        first = max(question.facts - 1, 0) if question.life is self else 0
+    def snapshots_since(self, query: Query, patience: float = math.inf) -> list[Snapshot]:
+        """Return the snapshots that were valid since a query started, within the last `patience` seconds."""
+        first = 0
+        if query.daemon_run is self:
+            first = max(query.snapshot_count - 1, 0)
         start = trio.current_time() - patience
-        for at in range(len(self.facts) - 1, first, -1):
-            if self.facts[at].since < start:
-                return self.facts[at:]
-        return self.facts[first:]
+        for index in range(len(self.snapshots) - 1, first, -1):
+            if self.snapshots[index].since < start:
+                return self.snapshots[index:]
+        return self.snapshots[first:]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Question:
+class Query:
     """The moment when a program queried a node."""
 
     at: float
-    life: Life | None
-    """The daemon's `Life` at the time of the query, or None if the node was down."""
-    facts: int
-    """The number of facts that `life` had at the time of the query."""
-    jumped: float
+    daemon_run: DaemonRun | None
+    """The daemon's `DaemonRun` at the time of the query, or None if the node was down."""
+    snapshot_count: int
+    """The number of snapshots that `daemon_run` had at the time of the query."""
+    clock_jumps: float
     """The sum of all clock jumps before the query, in seconds."""
 
 
@@ -159,7 +168,7 @@ class Hangs:
         if nodeid in self._resumed:
             self._resumed.pop(nodeid).set()
 
-    async def over(self, nodeid: int) -> None:
+    async def wait_until_resumed(self, nodeid: int) -> None:
         while nodeid in self._resumed:
             await self._resumed[nodeid].wait()
 
@@ -167,12 +176,12 @@ class Hangs:
 class SlowConnection(ServerConnection):
     """A connection that delays each request, so that other things can happen between requests."""
 
-    pace: ClassVar[float]
+    request_delay: ClassVar[float]
     """The maximum delay, in seconds."""
-    chance: ClassVar[random.Random]
+    rng: ClassVar[random.Random]
 
     async def _between_batches(self) -> None:
-        await trio.sleep(self.pace * self.chance.random())
+        await trio.sleep(self.request_delay * self.rng.random())
 
 
 class _Listener(listener_module.Listener):
@@ -185,16 +194,16 @@ class _Listener(listener_module.Listener):
             await trio.lowlevel.wait_readable(self._socket)
         except trio.ClosedResourceError:
             return None
-        await self._hang_over()
+        await self._wait_until_resumed()
         return None if self.closed else await super()._accept()
 
     async def _handshake(self, sock: socket.socket) -> ServerConnection | None:
-        await self._hang_over()
+        await self._wait_until_resumed()
         return await super()._handshake(sock)
 
-    async def _hang_over(self) -> None:
+    async def _wait_until_resumed(self) -> None:
         assert isinstance(self.service, NodeService)
-        await self.hangs.over(self.service.nodeid)
+        await self.hangs.wait_until_resumed(self.service.nodeid)
 
 
 class _Server(Server):
@@ -225,39 +234,41 @@ class _Engine(Engine):
         super().__init__(plan.config, on_change, plan.latency)
         self._hangs = hangs
         self._on_delivered = on_delivered
-        self._kept: dict[int, Outputs] = {}
-        self._reads = False
+        self._held_outputs: dict[int, Outputs] = {}
+        self._is_read_only = False
         """Whether the current request cannot change what a node knows."""
 
-    def forget(self, nodeid: int) -> None:
+    def discard_held_outputs(self, nodeid: int) -> None:
         """Drop what was held back for a node."""
-        self._kept.pop(nodeid, None)
+        self._held_outputs.pop(nodeid, None)
 
     def submit(self, conn: Conn, request: Request) -> None:
         due = self.model.next_deadline()
-        self._reads = isinstance(request, READS) and (due is None or self._caught_up() + 1e-6 < due)
+        self._is_read_only = isinstance(request, READS) and (
+            due is None or self._model_time_now() + _ROUNDING_ERROR < due
+        )
         super().submit(conn, request)
-        self._reads = False
+        self._is_read_only = False
 
-    def _caught_up(self) -> float:
+    def _model_time_now(self) -> float:
         """Return the cluster's time as it will be after catching up with trio's clock."""
         passed = 0.0 if self._synced_at is None else trio.current_time() - self._synced_at
         return self.model.now + passed
 
     def _deliver(self, outputs: Outputs) -> None:
-        now = []
+        deliverable = []
         for conn, output in outputs:
             if conn.nodeid in self._hangs and not isinstance(output, ConnectionClosed):
-                self._kept.setdefault(conn.nodeid, []).append((conn, output))
+                self._held_outputs.setdefault(conn.nodeid, []).append((conn, output))
             else:
-                now.append((conn, output))
-        super()._deliver(now)
-        if not self._reads:
+                deliverable.append((conn, output))
+        super()._deliver(deliverable)
+        if not self._is_read_only:
             self._on_delivered(outputs)
 
-    def release(self, nodeid: int) -> None:
+    def send_held_outputs(self, nodeid: int) -> None:
         """Send what was held back for a node."""
-        super()._deliver(self._kept.pop(nodeid, []))
+        super()._deliver(self._held_outputs.pop(nodeid, []))
 
 
 class World(SimulatedCluster):
@@ -266,22 +277,23 @@ class World(SimulatedCluster):
     def __init__(self, server: _Server, plan: Plan, clock: MockClock) -> None:
         super().__init__(server, plan.config, plan.latency)
         self.hangs = server.hangs
-        self._engine = self._recorded = _Engine(plan, self._changed, self.hangs, self._delivered)
+        self._engine: _Engine = _Engine(plan, self._changed, self.hangs, self._on_delivered)
         self.model = self._engine.model
         self._clock = clock
-        self._watched = {program.node for program in plan.programs}
-        self.lives: dict[int, Life] = {}
-        """The most recent life of each node. It may have ended."""
-        self._taps: dict[Conn, Life] = {}
+        self._nodes_with_programs = {program.node for program in plan.programs}
+        self.daemon_runs: dict[int, DaemonRun] = {}
+        """The most recent run of each node's daemon. It may have ended."""
+        self._trackers: dict[Conn, DaemonRun] = {}
+        """Our own connections to the model, each with the run whose events it records."""
         self.trace: list[str] = []
         self.violation: str | None = None
         self.scope = trio.CancelScope()
         """Cancelled by the first violation."""
-        self.resting = trio.Event()
-        """Set when no more faults happen."""
-        self.jumped = 0.0
+        self.faults_over = trio.Event()
+        """Set after the last fault has been repaired."""
+        self.clock_jumps = 0.0
         """The total of the clock's jumps in seconds."""
-        self.gone_at: dict[int, float] = dict.fromkeys(plan.config.nodeids, 0.0)
+        self.unavailable_since: dict[int, float] = dict.fromkeys(plan.config.nodeids, 0.0)
         """When each node's daemon went down or began to hang."""
         self.hung_for: dict[int, float] = dict.fromkeys(plan.config.nodeids, 0.0)
         """The total seconds that each node's daemon has hung."""
@@ -289,11 +301,11 @@ class World(SimulatedCluster):
         """When each node's daemon last announced a reload while it hung."""
         self.quorum_announced_at = -math.inf
         """When any node last announced its quorum state."""
-        self.rings = dict.fromkeys(plan.config.nodeids, 0)
+        self.ring_count = dict.fromkeys(plan.config.nodeids, 0)
         """The number of rings that each node has formed."""
-        self.sync_timeout = _longest_sync(plan)
+        self.sync_timeout = _longest_sync_timeout(plan)
         """Seconds that a device may delay a membership change."""
-        self.right = dict.fromkeys(plan.config.nodeids, True)
+        self.device_decision = dict.fromkeys(plan.config.nodeids, True)
         """The decision of each node's device."""
         self.on_poll: dict[int, Callable[[QdevicePoll], None]] = {}
         """Called when a node's daemon has accepted a vote."""
@@ -302,12 +314,12 @@ class World(SimulatedCluster):
 
     # --- the record ---
 
-    def question(self, nodeid: int) -> Question:
+    def begin_query(self, nodeid: int) -> Query:
         """Record that a program queries a node now."""
-        life = self.lives.get(nodeid)
-        if life is None or life.ended:
-            return Question(self.now, None, 0, self.jumped)
-        return Question(self.now, life, len(life.facts), self.jumped)
+        daemon_run = self.daemon_runs.get(nodeid)
+        if daemon_run is None or daemon_run.ended:
+            return Query(self.now, None, 0, self.clock_jumps)
+        return Query(self.now, daemon_run, len(daemon_run.snapshots), self.clock_jumps)
 
     @property
     def now(self) -> float:
@@ -316,85 +328,96 @@ class World(SimulatedCluster):
     def log(self, text: str) -> None:
         self.trace.append(f"{self.now:12.6f}  {text}")
 
-    def violate(self, text: str) -> None:
+    def report_violation(self, text: str) -> None:
         """Record a violation, and end the history."""
         if self.violation is None:
             self.violation = text
             self.log(f"VIOLATION: {text}")
             self.scope.cancel()
 
-    async def pause(self, program: Program, asked: int, chance: random.Random) -> None:
+    async def sleep_between_queries(self, program: Program, query_count: int, rng: random.Random) -> None:
         """Sleep before a program's next query. The delay grows with the number of queries so far."""
-        seconds = program.pause * chance.uniform(0.5, 1.5) * (1 + asked / 10)
-        if self.resting.is_set():
-            await trio.sleep(0.1 if program.kind is Kind.FOLLOW else RESTING_PAUSE)
-        else:
+        seconds = program.interval * rng.uniform(0.5, 1.5) * (1 + query_count / 10)
+        if not self.faults_over.is_set():
             with trio.move_on_after(seconds):
-                await self.resting.wait()
+                await self.faults_over.wait()
+        elif program.kind is ProgramKind.ITERATE:
+            await trio.sleep(SETTLING_ITERATION_INTERVAL)
+        else:
+            await trio.sleep(SETTLING_INTERVAL)
 
     def is_up(self, nodeid: int) -> bool:
         return nodeid in self.model.nodes
 
-    def is_clear(self, nodeid: int) -> bool:
+    def has_delivered_all_events(self, nodeid: int) -> bool:
         """Whether a node's clients have received everything that it announced."""
-        return nodeid not in self.hangs and not any(
-            client._events
-            for listener in self._served.get(nodeid, {}).values()
-            for client in listener._clients
-        )
+        if nodeid in self.hangs:
+            return False
+        return not any(client._events for client in self._clients_of(nodeid))
 
-    def _delivered(self, outputs: Outputs) -> None:
+    def _clients_of(self, nodeid: int) -> list[ServerConnection]:
+        """Return the connections that a node's daemon has accepted, for all services."""
+        listeners = self._served.get(nodeid, {}).values()
+        return [client for listener in listeners for client in listener._clients]
+
+    def _on_delivered(self, outputs: Outputs) -> None:
+        """Record the model's events and its new state, and call the hooks."""
         for conn, output in outputs:
-            if conn in self._taps:
-                self._note(self._taps[conn], output)
+            if conn in self._trackers:
+                self._record_output(self._trackers[conn], output)
             if isinstance(output, Response) and output.error is CsErrorCode.OK:
                 request = output.request
                 if isinstance(request, QdevicePoll) and request.cast_vote and conn.nodeid in self.on_poll:
                     self.on_poll[conn.nodeid](request)
-        for nodeid in sorted(self._watched & self.lives.keys() & self.model.nodes.keys()):
-            if nodeid not in self.hangs and not self.lives[nodeid].ended:
-                self._note_fact(nodeid)
+        for nodeid in sorted(self._nodes_with_programs & self.daemon_runs.keys() & self.model.nodes.keys()):
+            if nodeid not in self.hangs and not self.daemon_runs[nodeid].ended:
+                self._record_snapshot(nodeid)
         for hook in self.on_change:
             hook()
 
-    def _note(self, life: Life, output: Output) -> None:
+    def _record_output(self, daemon_run: DaemonRun, output: Output) -> None:
         if isinstance(output, ConnectionClosed):
-            if not life.ended:
-                life.ended = True
-                self.log(f"node {life.nodeid}: down")
-                self.gone_at[life.nodeid] = self.now
-        elif isinstance(output, Announced):
-            life.events.append(output)
+            if not daemon_run.ended:
+                daemon_run.ended = True
+                self.log(f"node {daemon_run.nodeid}: down")
+                self.unavailable_since[daemon_run.nodeid] = self.now
+        elif isinstance(output, Announcement):
+            daemon_run.events.append(output)
             if isinstance(output, QuorumNodelistNotification):
-                self.rings[life.nodeid] += 1
-                self.log(f"node {life.nodeid}: ring {output.ring_id} of {output.members}")
+                self.ring_count[daemon_run.nodeid] += 1
+                self.log(f"node {daemon_run.nodeid}: ring {output.ring_id} of {output.members}")
             elif isinstance(output, QuorumV1Notification):
                 self.quorum_announced_at = self.now
-                self.log(f"node {life.nodeid}: quorate {output.quorate}")
+                self.log(f"node {daemon_run.nodeid}: quorate {output.quorate}")
 
-    def _note_fact(self, nodeid: int) -> None:
-        life = self.lives[nodeid]
-        fact = _fact(self.model.node(nodeid), self.now, len(life.events))
-        if not life.facts or not fact.same_as(life.facts[-1]):
-            life.facts.append(fact)
+    def _record_snapshot(self, nodeid: int) -> None:
+        daemon_run = self.daemon_runs[nodeid]
+        snapshot = _take_snapshot(self.model.node(nodeid), self.now, len(daemon_run.events))
+        if not daemon_run.snapshots or not snapshot.has_same_state(daemon_run.snapshots[-1]):
+            daemon_run.snapshots.append(snapshot)
 
     # --- faults ---
 
     def up(self, *nodeids: int, groups: Collection[Collection[int]] | None = None) -> None:
-        fresh = [nodeid for nodeid in nodeids if nodeid not in self.lives or self.lives[nodeid].ended]
+        starting = [
+            nodeid for nodeid in nodeids if nodeid not in self.daemon_runs or self.daemon_runs[nodeid].ended
+        ]
         super().up(*nodeids, groups=groups)
-        for nodeid in fresh:
-            life = self.lives[nodeid] = Life(nodeid)
+        for nodeid in starting:
+            daemon_run = DaemonRun(nodeid)
+            self.daemon_runs[nodeid] = daemon_run
             self.log(f"node {nodeid}: up")
-            self._tap(life)
-            self._delivered([])
+            self._connect_trackers(daemon_run)
+            self._on_delivered([])
 
-    def _tap(self, life: Life) -> None:
+    def _connect_trackers(self, daemon_run: DaemonRun) -> None:
         """Connect trackers directly to the model, to record the events that this node sends."""
-        kinds = [ServiceKind.QUORUM, ServiceKind.VOTEQUORUM] if self.config.provider else [ServiceKind.QUORUM]
+        kinds = [ServiceKind.QUORUM]
+        if self.config.provider:
+            kinds.append(ServiceKind.VOTEQUORUM)
         for kind in kinds:
-            conn = self.model.connect(life.nodeid, kind)
-            self._taps[conn] = life
+            conn = self.model.connect(daemon_run.nodeid, kind)
+            self._trackers[conn] = daemon_run
             if kind is ServiceKind.QUORUM:
                 self._engine.apply(self.model.request, conn, ModelGetType(1))
             self._engine.apply(self.model.request, conn, TrackStart())
@@ -413,27 +436,27 @@ class World(SimulatedCluster):
         """Make a daemon hang."""
         if self.is_up(nodeid) and nodeid not in self.hangs:
             self.hangs.begin(nodeid)
-            self.gone_at[nodeid] = self.now
+            self.unavailable_since[nodeid] = self.now
             self._changed()
 
     def resume(self, nodeid: int) -> None:
         """Resume a hung daemon. If it hung long enough to lose the token, it forms a new ring."""
         if nodeid in self.hangs:
-            lost_token = self.now - self.gone_at[nodeid] > FailoverTimes.of({}).token
+            lost_token = self.now - self.unavailable_since[nodeid] > FailoverTimes.of({}).token
             self._end_hang(nodeid, send=True)
             self._changed()
-            self._delivered([])
+            self._on_delivered([])
             if lost_token:
                 self.reform(nodeid)
 
     def _end_hang(self, nodeid: int, *, send: bool) -> None:
         if nodeid in self.hangs:
-            self.hung_for[nodeid] += self.now - self.gone_at[nodeid]
+            self.hung_for[nodeid] += self.now - self.unavailable_since[nodeid]
             self.hangs.end(nodeid)
             if send:
-                self._recorded.release(nodeid)
+                self._engine.send_held_outputs(nodeid)
             else:
-                self._recorded.forget(nodeid)
+                self._engine.discard_held_outputs(nodeid)
 
     def _changed(self) -> None:
         super()._changed()
@@ -442,25 +465,25 @@ class World(SimulatedCluster):
                 for service in self._served[nodeid]:
                     service.paused = True
 
-    def jump(self, seconds: float) -> None:
+    def jump_clock(self, seconds: float) -> None:
         """Let the clock jump ahead."""
-        self.jumped += seconds
+        self.clock_jumps += seconds
         self._clock.jump(seconds)
 
-    def drop(self, nodeid: int, chance: random.Random) -> None:
+    def disconnect_client(self, nodeid: int, rng: random.Random) -> None:
         """Let the daemon close a client's connection."""
-        clients = [client for each in self._served.get(nodeid, {}).values() for client in each._clients]
+        clients = self._clients_of(nodeid)
         if clients and nodeid not in self.hangs:
-            chance.choice(clients).close()
-            self.lives[nodeid].has_dropped_client = True
+            rng.choice(clients).close()
+            self.daemon_runs[nodeid].has_disconnected_client = True
 
-    def operate(self, nodeid: int, request: SetExpected | SetVotes) -> None:
+    def send_operator_request(self, nodeid: int, request: SetExpected | SetVotes) -> None:
         """Send an operator's request to a node."""
         if self.is_up(nodeid) and self.config.provider:
             conn = next(
                 conn
-                for conn, life in self._taps.items()
-                if conn.nodeid == nodeid and not life.ended and conn.service is ServiceKind.VOTEQUORUM
+                for conn, daemon_run in self._trackers.items()
+                if conn.nodeid == nodeid and not daemon_run.ended and conn.service is ServiceKind.VOTEQUORUM
             )
             self._engine.apply(self.model.request, conn, request)
 
@@ -469,57 +492,60 @@ class World(SimulatedCluster):
         for number in range(count):
             if not self.is_up(nodeid):
                 return
-            if number % 3:
-                self.operate(nodeid, SetExpected(len(self.config.nodes) + number % 2))
-            else:
+            # Every third change is a new ring. The others alternate between two values of expected votes.
+            if number % 3 == 0:
                 self.reform(nodeid)
+            else:
+                self.send_operator_request(nodeid, SetExpected(len(self.config.nodes) + number % 2))
 
-    def change_configuration(self, nodeid: int, which: int) -> None:
-        """Reload with a changed name, changed votes, a device or none, or other expected votes."""
+    def change_configuration(self, nodeid: int, change: ConfigChange) -> None:
+        """Edit the configuration and reload it, unless the result is invalid."""
         config = self.config
         node = config.node(nodeid)
-        if which == 0:
+        if change is ConfigChange.NODE_NAME:
             node = dataclasses.replace(node, name=node.name + "x")
-        elif which == 1:
-            node = dataclasses.replace(node, votes=node.votes % 2 + 1)
-        elif which == 2:
+        elif change is ConfigChange.NODE_VOTES:
+            node = dataclasses.replace(node, votes=2 if node.votes == 1 else 1)
+        elif change is ConfigChange.DEVICE:
             config = dataclasses.replace(config, device=None if config.device else RELOADED_DEVICE)
         else:
             config = dataclasses.replace(config, expected_votes=len(config.nodes) + 1)
-        nodes = tuple(node if each.nodeid == nodeid else each for each in config.nodes)
+        nodes = tuple(node if other.nodeid == nodeid else other for other in config.nodes)
         config = dataclasses.replace(config, nodes=nodes)
         with contextlib.suppress(ConfigurationError):
             effective_rules(config)  # nodes must be able to start with it later
             self.reload(config)
-            for each in config.nodeids:
-                if each in self.hangs:
-                    self.hung_reload_at[each] = self.now
+            for reloaded in config.nodeids:
+                if reloaded in self.hangs:
+                    self.hung_reload_at[reloaded] = self.now
 
 
-def _longest_sync(plan: Plan) -> float:
+def _longest_sync_timeout(plan: Plan) -> float:
     # A reload may add a device.
     reloads = any(step.fault is Fault.RELOAD for step in plan.steps)
     devices = [plan.config.device, RELOADED_DEVICE if reloads else None]
     return max((device.sync_timeout / 1000 for device in devices if device), default=0.0)
 
 
-def _fact(node: NodeModel, now: float, position: int) -> Fact:
-    quorum, votequorum = node.quorum, node.votequorum
-    own, infos = None, {}
+def _take_snapshot(node: NodeModel, now: float, position: int) -> Snapshot:
+    quorum = node.quorum
+    votequorum = node.votequorum
+    own_info = None
+    member_infos = {}
     if quorum.quorum_type is QuorumType.SET:
-        own = node_info(votequorum, votequorum.db.us)
+        own_info = node_info(votequorum, votequorum.db.us)
         for member in quorum.sync_members:
             known = votequorum.db.find(member)
-            infos[member] = None if known is None else node_info(votequorum, known)
-    return Fact(
+            member_infos[member] = None if known is None else node_info(votequorum, known)
+    return Snapshot(
         now,
         position,
         quorum.quorum_type,
         quorum.quorate,
         quorum.sync_ring_id,
         quorum.sync_members,
-        own,
-        infos,
+        own_info,
+        member_infos,
     )
 
 

@@ -1,4 +1,4 @@
-"""The ways to call a watcher, behind one interface, so that `program` is written only once.
+"""The backends that can call a watcher, behind one interface, so that `program` is written only once.
 
 The library runs its real backends. We only replace the system call in which each of them blocks.
 """
@@ -55,6 +55,11 @@ class _Async:
         await self.sleep(0)
 
 
+def _trio_epoll() -> select.epoll:
+    """Return the epoll object of this thread's trio loop. trio has no public way to check for ready I/O."""
+    return trio._core._run.GLOBAL_RUN_CONTEXT.runner.io_manager._epoll
+
+
 class _TrioClock(trio.abc.Clock):
     """Parks the thread when its trio loop has nothing to run."""
 
@@ -68,9 +73,8 @@ class _TrioClock(trio.abc.Clock):
         return time.monotonic()
 
     def deadline_to_sleep_time(self, deadline: float) -> float:
-        # trio has no public way to ask whether I/O is ready.
         poller = select.poll()
-        poller.register(trio._core._run.GLOBAL_RUN_CONTEXT.runner.io_manager._epoll, select.POLLIN)
+        poller.register(_trio_epoll(), select.POLLIN)
         seconds = None if deadline == math.inf else deadline - self.current_time()
         self._lockstep.wait(lambda: poller.poll(0), seconds)
         return 0
@@ -90,7 +94,8 @@ class Trio(_Async):
                 nursery.start_soon(task)
 
     async def call(self, function: Callable[[], Awaitable[Any]], timeout: float, steps: int | None) -> Any:
-        with trio.move_on_after(timeout), cancelled_after(steps) if steps else contextlib.nullcontext():
+        step_limit = cancelled_after(steps) if steps else contextlib.nullcontext()
+        with trio.move_on_after(timeout), step_limit:
             return await function()
         return None
 

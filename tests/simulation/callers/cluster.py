@@ -13,7 +13,7 @@ from votequorum_ipc.cluster import ModelGetType, Output, ServiceKind, TrackStart
 from votequorum_ipc.daemon.node.stats import NodeStatistics
 from votequorum_ipc.testing import SimulatedCluster
 
-from ..world import Announced
+from ..world import Announcement
 from .lockstep import Lockstep
 from .plan import Fault, Plan
 
@@ -42,7 +42,7 @@ class Cluster:
     """A cluster that has a tracker connected directly to the model of `NODE`."""
 
     def __init__(self, simulated: SimulatedCluster, lockstep: Lockstep) -> None:
-        self.announced: list[Announced] = []
+        self.announced: list[Announcement] = []
         self.log: list[tuple[float, str]] = []
         self._simulated = simulated
         self._lockstep = lockstep
@@ -55,32 +55,32 @@ class Cluster:
         engine.submit(connection, TrackStart())
 
     def _receive(self, output: Output) -> None:
-        if isinstance(output, Announced):
+        if isinstance(output, Announcement):
             self.announced.append(output)
-            self._note(f"node {NODE} announces {output}")
+            self._log_event(f"node {NODE} announces {output}")
 
-    def _note(self, text: str) -> None:
+    def _log_event(self, text: str) -> None:
         self.log.append((self._lockstep.now(), text))
 
-    async def suffer(self, plan: Plan) -> None:
+    async def inject_faults(self, plan: Plan) -> None:
         """Inject and repair each fault at its time."""
         for episode in plan.episodes:
             await trio.sleep_until(episode.start)
-            self._note(f"{episode.fault} begins")
+            self._log_event(f"{episode.fault} begins")
             self._inject(episode.fault)
             if episode.fault in (Fault.PAUSE, Fault.FREEZE):
                 await trio.sleep_until(episode.resume)
-                self._note("the daemon resumes")
+                self._log_event("the daemon resumes")
                 self._simulated.resume(NODE)
                 self._lockstep.frozen = False
             await trio.sleep_until(episode.end)
-            self._note(f"{episode.fault} ends")
+            self._log_event(f"{episode.fault} ends")
             self._repair(episode.fault)
 
     def _inject(self, fault: Fault) -> None:
         cluster = self._simulated
         match fault:
-            case Fault.HANG | Fault.HICCUP:
+            case Fault.HANG | Fault.BRIEF_STALL:
                 cluster.pause(NODE)
             case Fault.PAUSE | Fault.FREEZE:
                 cluster.pause(NODE)
@@ -90,7 +90,7 @@ class Cluster:
                 cluster.partition([NODE], PEERS)
             case Fault.CRASH:
                 cluster.kill(NODE)
-            case Fault.DESERTION:
+            case Fault.PEERS_LEAVE:
                 cluster.leave(*PEERS)
             case Fault.PEER_CRASH:
                 cluster.kill(PEERS[0])

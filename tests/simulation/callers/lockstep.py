@@ -29,6 +29,9 @@ _UPTIME: Final = 1000.0
 _MAX_TURNS: Final = 20_000
 """If the threads take this many turns while no time passes, the program is in a busy loop."""
 
+_TURNS_UNTIL_NUDGE: Final = 2000
+"""After this many turns without time passing, the clock advances by `_ROUNDING_ERROR`."""
+
 _ROUNDING_ERROR: Final = 1e-6
 """asyncio fires a timer that is due within its clock's resolution, so waiting for it takes no virtual time. A
 real clock would move on, and ours does so by this many seconds before we report a busy loop."""
@@ -65,7 +68,7 @@ class Lockstep:
         self.frozen = False
         """While this is true no thread runs, as if the program had received SIGSTOP."""
         self._clock = clock
-        self._chance = random.Random(seed)
+        self._rng = random.Random(seed)
         self._threads: list[_Thread] = []
         self._running = _Thread()
         self._parked = _acquired_lock()
@@ -115,7 +118,7 @@ class Lockstep:
             else:
                 turns = 0
                 self._clock.jump(min(self._seconds_to_next_deadline(), limit - self.now()))
-            if turns == _MAX_TURNS // 10:
+            if turns == _TURNS_UNTIL_NUDGE:
                 self._clock.jump(_ROUNDING_ERROR)
             if turns > _MAX_TURNS:
                 raise StuckError("the program is in a busy loop")
@@ -132,7 +135,7 @@ class Lockstep:
 
     def _resume_one(self) -> bool:
         threads = self._runnable()
-        for thread in self._chance.sample(threads, len(threads)):
+        for thread in self._rng.sample(threads, len(threads)):
             thread.result = thread.poll()
             if thread.result or thread.deadline <= self.now():
                 self._running = thread

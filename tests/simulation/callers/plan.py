@@ -6,7 +6,7 @@ import enum
 import math
 import random
 from dataclasses import dataclass, replace
-from typing import Final, Literal
+from typing import Final, Literal, NamedTuple
 
 from .backends import BACKENDS
 
@@ -14,6 +14,12 @@ DEFAULT_PATIENCE: Final = 1.5
 
 CONNECT_TURNS: Final = 80
 """The maximum number of turns of the event loop until a watcher has connected and has its first view."""
+
+_CONSENSUS_IN_TOKENS: Final = 1.2
+"""corosync's default consensus timeout, as a multiple of the token timeout."""
+
+_FAILOVER_IN_TOKENS: Final = 1 + _CONSENSUS_IN_TOKENS
+"""The time until a new ring forms without a failed node, as a multiple of the token timeout."""
 
 
 class Fault(enum.StrEnum):
@@ -27,11 +33,11 @@ class Fault(enum.StrEnum):
     """Like `PAUSE`, but the program is stopped along with the daemon."""
     PARTITION = "partition"
     CRASH = "crash"
-    DESERTION = "desertion"
+    PEERS_LEAVE = "departure of the peers"
     """The other nodes shut down cleanly, so the loss of quorum is announced immediately."""
     PEER_CRASH = "peer crash"
     """Another node crashes. The membership changes, but the node keeps its quorum."""
-    HICCUP = "hiccup"
+    BRIEF_STALL = "brief stall"
     """The daemon isn't scheduled for a moment. This must not cause an alarm."""
 
 
@@ -46,8 +52,15 @@ class Episode:
     end: float
 
 
+class Period(NamedTuple):
+    """An interval of virtual time."""
+
+    start: float
+    end: float
+
+
 @dataclass(frozen=True, slots=True)
-class Habits:
+class CallPattern:
     """How one task or thread calls the watcher."""
 
     timeout: float = math.inf
@@ -55,11 +68,11 @@ class Habits:
     """The delay between two calls."""
     iterates: bool = True
     """Whether the task waits for the next view. Otherwise, it calls `current()`."""
-    mixed: float = 0.0
+    current_rate: float = 0.0
     """The fraction of calls that are preceded by a call to `current()`."""
-    cancelled: float = 0.0
+    cancel_rate: float = 0.0
     """The fraction of calls that are preceded by a call that is cancelled at a random point."""
-    idle: tuple[tuple[float, float], ...] = ()
+    idle: tuple[Period, ...] = ()
     """The periods during which the task begins no call."""
     waits_for_first_view: bool = False
     """Whether the timeout only applies once the task has a view."""
@@ -73,136 +86,140 @@ class Plan:
     backend: str
     episodes: tuple[Episode, ...]
     end: float
-    tasks: tuple[Habits, ...] = ()
+    tasks: tuple[CallPattern, ...] = ()
     """Only the first task iterates. Without tasks, the program calls `run_while_quorate` instead."""
     start: float = 0.0
     """When the program starts and creates its watcher."""
     patience: float = DEFAULT_PATIENCE
     token: float = 3.65
+    """The totem token timeout."""
     transport: Literal["shm", "socket"] = "shm"
-    pace: float = 0.0
+    request_delay: float = 0.0
     """The maximum time that the daemon takes to handle a request."""
     turn: float = 0.0
     """For how long another task blocks the event loop in each of its turns."""
-    hold: float = 0.0
+    token_hold: float = 0.0
     """The time between two arrivals of the token. An idle cluster holds it for a fifth of its timeout."""
 
     @property
     def consensus(self) -> float:
-        return 1.2 * self.token
+        return _CONSENSUS_IN_TOKENS * self.token
 
 
-def plan(seed: int) -> Plan:
+def generate_plan(seed: int) -> Plan:
     """Generate the plan for a seed."""
-    chance = random.Random(seed)
-    chosen = _basic_plan(seed, chance)
-    chosen = replace(chosen, hold=chance.choice([0, chosen.token / 5]))
-    if chosen.tasks and chance.random() < 0.25:
-        chosen = _with_long_idle_period(chosen, chance)
-    if chosen.backend != "blocking" and chance.random() < 0.3:
-        chosen = _with_slow_loop(chosen, chance)
-    elif chosen.tasks and chance.random() < 0.25:
-        chosen = _with_long_intervals(chosen, chance)
-    return chosen
+    rng = random.Random(seed)
+    plan = _basic_plan(seed, rng)
+    plan = replace(plan, token_hold=rng.choice([0, plan.token / 5]))
+    if plan.tasks and rng.random() < 0.25:
+        plan = _with_long_idle_period(plan, rng)
+    if plan.backend != "blocking" and rng.random() < 0.3:
+        plan = _with_slow_loop(plan, rng)
+    elif plan.tasks and rng.random() < 0.25:
+        plan = _with_long_intervals(plan, rng)
+    return plan
 
 
-def _with_long_intervals(chosen: Plan, chance: random.Random) -> Plan:
+def _with_long_intervals(plan: Plan, rng: random.Random) -> Plan:
     """A single task calls rarely. The last fault outlasts several calls, and may follow a restart."""
-    interval = chance.choice([3.0, 9.0, 20.0])
-    *earlier, last = chosen.episodes
-    delay = round(chance.uniform(1, 3) * interval, 3)
+    interval = rng.choice([3.0, 9.0, 20.0])
+    *earlier, last = plan.episodes
+    delay = round(rng.uniform(1, 3) * interval, 3)
     start = last.start + delay
-    if chance.random() < 0.5:
-        earlier.append(Episode(Fault.CRASH, start - 0.6, start - 0.6, start - 0.3))
+    if rng.random() < 0.5:
+        crash_at = start - 0.6
+        earlier.append(Episode(Fault.CRASH, start=crash_at, resume=crash_at, end=start - 0.3))
     end = last.end + delay
-    if last.fault is not Fault.HICCUP:
+    if last.fault is not Fault.BRIEF_STALL:
         end += 6 * interval
     episodes = (*earlier, Episode(last.fault, start, last.resume + delay, end))
-    tasks = (replace(chosen.tasks[0], interval=interval, idle=()),)
-    return replace(chosen, episodes=episodes, tasks=tasks, end=end + 3 * chosen.token + 7 * interval)
+    tasks = (replace(plan.tasks[0], interval=interval, idle=()),)
+    return replace(plan, episodes=episodes, tasks=tasks, end=end + 3 * plan.token + 7 * interval)
 
 
-def _with_long_idle_period(chosen: Plan, chance: random.Random) -> Plan:
+def _with_long_idle_period(plan: Plan, rng: random.Random) -> Plan:
     """All tasks stop calling, usually during a fault, until long after its end."""
-    episode = chance.choice(chosen.episodes)
-    since = _moment(chance, episode)
-    until = round(episode.end + chance.uniform(10, 60), 3)
-    tasks = tuple(replace(habits, idle=(*habits.idle, (since, until))) for habits in chosen.tasks)
-    return replace(chosen, tasks=tasks, end=max(chosen.end, until + 6))
+    episode = rng.choice(plan.episodes)
+    since = _random_moment(rng, episode)
+    until = round(episode.end + rng.uniform(10, 60), 3)
+    tasks = tuple(replace(pattern, idle=(*pattern.idle, Period(since, until))) for pattern in plan.tasks)
+    return replace(plan, tasks=tasks, end=max(plan.end, until + 6))
 
 
-def _with_slow_loop(chosen: Plan, chance: random.Random) -> Plan:
+def _with_slow_loop(plan: Plan, rng: random.Random) -> Plan:
     """The faults usually wait until the program has connected. The longest turn is 0.7 s."""
-    turn = round(chosen.token * chance.choice([0.005, 0.03, 0.19]), 3)
+    turn = round(plan.token * rng.choice([0.005, 0.03, 0.19]), 3)
     connecting = CONNECT_TURNS * turn
-    delay = chance.choice([0, connecting, connecting])
+    delay = rng.choice([0, connecting, connecting])
     episodes = tuple(
-        Episode(each.fault, each.start + delay, each.resume + delay, each.end + delay)
-        for each in chosen.episodes
+        Episode(episode.fault, episode.start + delay, episode.resume + delay, episode.end + delay)
+        for episode in plan.episodes
     )
     tasks = tuple(
-        replace(habits, idle=tuple((since + delay, until + delay) for since, until in habits.idle))
-        for habits in chosen.tasks
+        replace(pattern, idle=tuple(Period(since + delay, until + delay) for since, until in pattern.idle))
+        for pattern in plan.tasks
     )
-    return replace(chosen, turn=turn, episodes=episodes, tasks=tasks, end=chosen.end + delay + 2 * connecting)
+    return replace(plan, turn=turn, episodes=episodes, tasks=tasks, end=plan.end + delay + 2 * connecting)
 
 
-def _basic_plan(seed: int, chance: random.Random) -> Plan:
-    token = chance.choice([1.0, 3.65])
-    episodes = _episodes(chance, token)
+def _basic_plan(seed: int, rng: random.Random) -> Plan:
+    token = rng.choice([1.0, 3.65])
+    episodes = _random_episodes(rng, token)
     end = episodes[-1].end + 3 * token + 6
-    backend = chance.choice([*BACKENDS, "blocking"])
+    backend = rng.choice([*BACKENDS, "blocking"])
     tasks = []
-    if backend == "blocking" or chance.random() < 0.8:
-        tasks.append(_habits(chance, backend, episodes, iterates=chance.random() < 0.8))
-        for _ in range(chance.choice([0, 0, 1, 2])):
-            tasks.append(_habits(chance, backend, episodes, iterates=False))
+    if backend == "blocking" or rng.random() < 0.8:
+        tasks.append(_random_pattern(rng, backend, episodes, iterates=rng.random() < 0.8))
+        for _ in range(rng.choice([0, 0, 1, 2])):
+            tasks.append(_random_pattern(rng, backend, episodes, iterates=False))
     return Plan(
         seed=seed,
         backend=backend,
         episodes=episodes,
         end=end,
         tasks=tuple(tasks),
-        start=chance.choice([0.0, _moment(chance, episodes[0])]),
-        patience=chance.choice([DEFAULT_PATIENCE, DEFAULT_PATIENCE, 0.5, 5.0, 30.0, math.inf]),
+        start=rng.choice([0.0, _random_moment(rng, episodes[0])]),
+        patience=rng.choice([DEFAULT_PATIENCE, DEFAULT_PATIENCE, 0.5, 5.0, 30.0, math.inf]),
         token=token,
-        transport=chance.choice(["shm", "shm", "socket"]),
-        pace=chance.choice([0.0, 0.001, 0.004]),
+        transport=rng.choice(["shm", "shm", "socket"]),
+        request_delay=rng.choice([0.0, 0.001, 0.004]),
     )
 
 
-def _episodes(chance: random.Random, token: float) -> tuple[Episode, ...]:
+def _random_episodes(rng: random.Random, token: float) -> tuple[Episode, ...]:
     episodes = []
-    start = chance.uniform(1, 4)
-    for _ in range(chance.randint(1, 3)):
-        fault = chance.choice([*Fault, Fault.HANG, Fault.PAUSE])
+    start = rng.uniform(1, 4)
+    for _ in range(rng.randint(1, 3)):
+        fault = rng.choice([*Fault, Fault.HANG, Fault.PAUSE])
         resume = start
         if fault in (Fault.PAUSE, Fault.FREEZE):
-            resume += _duration(chance, token)
-        end = resume + _duration(chance, token)
-        if fault is Fault.HICCUP:
-            end = start + chance.uniform(0.01, 0.1)
+            resume += _random_duration(rng, token)
+        end = resume + _random_duration(rng, token)
+        if fault is Fault.BRIEF_STALL:
+            end = start + rng.uniform(0.01, 0.1)
         episodes.append(Episode(fault, round(start, 3), round(resume, 3), round(end, 3)))
-        start = end + _duration(chance, token)
+        start = end + _random_duration(rng, token)
     return tuple(episodes)
 
 
-def _duration(chance: random.Random, token: float) -> float:
+def _random_duration(rng: random.Random, token: float) -> float:
     """Return a duration around the token timeout, or one that outlasts a failover."""
-    if chance.random() < 0.4:
-        return token * chance.uniform(0.1, 2.2)
-    return 2.2 * token + chance.uniform(1, 6)
+    if rng.random() < 0.4:
+        return token * rng.uniform(0.1, _FAILOVER_IN_TOKENS)
+    return _FAILOVER_IN_TOKENS * token + rng.uniform(1, 6)
 
 
-def _moment(chance: random.Random, episode: Episode) -> float:
+def _random_moment(rng: random.Random, episode: Episode) -> float:
     """Return a time during an episode, often close to one of its transitions."""
-    transition = chance.choice([episode.start, episode.resume, episode.resume, episode.end])
-    near = max(transition + chance.uniform(-0.5, 0.5), 0)
-    return round(chance.choice([near, chance.uniform(episode.start, episode.end)]), 3)
+    transition = rng.choice([episode.start, episode.resume, episode.resume, episode.end])
+    near = max(transition + rng.uniform(-0.5, 0.5), 0)
+    return round(rng.choice([near, rng.uniform(episode.start, episode.end)]), 3)
 
 
-def _habits(chance: random.Random, backend: str, episodes: tuple[Episode, ...], iterates: bool) -> Habits:
-    timeout = chance.choice([0.0, 0.0, 0.001, 0.01, 0.2, 1.0, 2.0, math.inf])
+def _random_pattern(
+    rng: random.Random, backend: str, episodes: tuple[Episode, ...], iterates: bool
+) -> CallPattern:
+    timeout = rng.choice([0.0, 0.0, 0.001, 0.01, 0.2, 1.0, 2.0, math.inf])
     if backend == "wait_for":
         timeout = max(timeout, 0.001)  # With a timeout of 0, it never starts the call.
     intervals = [0.3, 1.0]
@@ -210,16 +227,16 @@ def _habits(chance: random.Random, backend: str, episodes: tuple[Episode, ...], 
         intervals.append(0.05 if timeout < 0.2 else 0.0)
     idle = []
     for episode in episodes:
-        if chance.random() < 0.3:
-            until = _moment(chance, episode)
-            since = min(chance.choice([episode.start, episode.start, until]), until) - chance.uniform(0, 2)
-            idle.append((round(since, 3), until))
-    return Habits(
+        if rng.random() < 0.3:
+            until = _random_moment(rng, episode)
+            since = min(rng.choice([episode.start, episode.start, until]), until) - rng.uniform(0, 2)
+            idle.append(Period(round(since, 3), until))
+    return CallPattern(
         timeout=timeout,
-        interval=chance.choice(intervals),
+        interval=rng.choice(intervals),
         iterates=iterates,
-        mixed=chance.choice([0.0, 0.0, 0.2]) if iterates else 0.0,
-        cancelled=chance.choice([0.0, 0.0, 0.3]),
+        current_rate=rng.choice([0.0, 0.0, 0.2]) if iterates else 0.0,
+        cancel_rate=rng.choice([0.0, 0.0, 0.3]),
         idle=tuple(idle),
-        waits_for_first_view=chance.random() < 0.5,
+        waits_for_first_view=rng.random() < 0.5,
     )

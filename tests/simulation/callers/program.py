@@ -7,12 +7,12 @@ import math
 import random
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from votequorum_ipc import QuorumView, run_while_quorate
 
 from .backends import Backend
-from .plan import DEFAULT_PATIENCE, Habits, Plan
+from .plan import DEFAULT_PATIENCE, CallPattern, Period, Plan
 
 _MAX_STEPS: Final = 40
 """A call is cancelled after at most this many steps."""
@@ -35,19 +35,26 @@ class Result:
     view: QuorumView
 
 
+class Belief(NamedTuple):
+    """Whether the program considers its node quorate, from a given time on."""
+
+    since: float
+    quorate: bool
+
+
 @dataclass(slots=True)
 class Record:
     """What the program has observed."""
 
     results: list[list[Result]] = field(default_factory=list)
     """The results of each task."""
-    work: list[tuple[float, bool]] = field(default_factory=list)
+    work: list[Belief] = field(default_factory=list)
     """The times at which `run_while_quorate` started (True) and stopped (False) its function."""
-    overruns: list[tuple[float, float]] = field(default_factory=list)
-    """The times at which a call's timeout expired, and at which the call ended."""
-    detours: list[tuple[float, float]] = field(default_factory=list)
+    overruns: list[Period] = field(default_factory=list)
+    """The periods from the expiry of a call's timeout to the end of the call."""
+    failed_current_calls: list[Period] = field(default_factory=list)
     """The periods that the iterating task spent in a `current()` call that returned no view."""
-    requests: list[tuple[float, float]] = field(default_factory=list)
+    requests: list[Period] = field(default_factory=list)
     """The periods during which the iterating task waited for the next view, once per turn of its loop."""
 
 
@@ -60,7 +67,7 @@ class Program:
         self._backend = backend
         self._address = address
         self._now = now
-        self._chance = random.Random(plan.seed)
+        self._rng = random.Random(plan.seed)
 
     async def main(self) -> None:
         await self._sleep_until(self._plan.start)
@@ -81,11 +88,11 @@ class Program:
             await self._backend.call(run, self._time_left(), None)
 
     async def _work(self) -> None:
-        self.record.work.append((self._now(), True))
+        self.record.work.append(Belief(self._now(), quorate=True))
         try:
             await self._backend.sleep(2 * self._plan.end)
         finally:
-            self.record.work.append((self._now(), False))
+            self.record.work.append(Belief(self._now(), quorate=False))
 
     async def _watch(self) -> None:
         options = {}
@@ -95,40 +102,40 @@ class Program:
             options["patience"] = self._plan.patience
         watcher = self._backend.watch_quorum(self._address, **options)
         tasks = [
-            functools.partial(self._keep_calling, watcher, habits, results)
-            for habits, results in zip(self._plan.tasks, self.record.results, strict=True)
+            functools.partial(self._keep_calling, watcher, pattern, results)
+            for pattern, results in zip(self._plan.tasks, self.record.results, strict=True)
         ]
         try:
             await self._backend.gather(tasks)
         finally:
             await self._backend.close(watcher)
 
-    async def _keep_calling(self, watcher: Any, habits: Habits, results: list[Result]) -> None:
-        chance = self._chance
+    async def _keep_calling(self, watcher: Any, pattern: CallPattern, results: list[Result]) -> None:
+        rng = self._rng
         while self._time_left() > _CLOCK_RESOLUTION:
-            for start, end in sorted(habits.idle):
+            for start, end in sorted(pattern.idle):
                 if start <= self._now() < end:
                     await self._sleep_until(end)
-            if chance.random() < habits.mixed:
-                called_at, count = self._now(), len(results)
-                await self._call(watcher, results, True, self._timeout(habits, results))
-                if habits.iterates and len(results) == count:
-                    self.record.detours.append((called_at, self._now()))
+            if rng.random() < pattern.current_rate:
+                called_at = self._now()
+                count = len(results)
+                await self._call(watcher, results, is_current=True, timeout=self._timeout(pattern, results))
+                if pattern.iterates and len(results) == count:
+                    self.record.failed_current_calls.append(Period(called_at, self._now()))
             requested_at = self._now()
-            if chance.random() < habits.cancelled:
-                timeout = chance.choice([0, chance.uniform(0, _MAX_CANCEL_DELAY)])
-                await self._call(
-                    watcher, results, not habits.iterates, timeout, chance.randint(1, _MAX_STEPS)
-                )
-            await self._call(watcher, results, not habits.iterates, self._timeout(habits, results))
-            if habits.iterates:
-                self.record.requests.append((requested_at, self._now()))
-            await self._backend.sleep(habits.interval)
+            if rng.random() < pattern.cancel_rate:
+                timeout = rng.choice([0, rng.uniform(0, _MAX_CANCEL_DELAY)])
+                steps = rng.randint(1, _MAX_STEPS)
+                await self._call(watcher, results, not pattern.iterates, timeout, steps)
+            await self._call(watcher, results, not pattern.iterates, self._timeout(pattern, results))
+            if pattern.iterates:
+                self.record.requests.append(Period(requested_at, self._now()))
+            await self._backend.sleep(pattern.interval)
 
-    def _timeout(self, habits: Habits, results: list[Result]) -> float:
-        if habits.waits_for_first_view and not results:
+    def _timeout(self, pattern: CallPattern, results: list[Result]) -> float:
+        if pattern.waits_for_first_view and not results:
             return self._time_left()
-        return min(habits.timeout, self._time_left())
+        return min(pattern.timeout, self._time_left())
 
     async def _call(
         self, watcher: Any, results: list[Result], is_current: bool, timeout: float, steps: int | None = None
@@ -139,7 +146,7 @@ class Program:
         else:
             view = await self._backend.next_view(watcher, timeout, steps)
         if self._now() > called_at + timeout:
-            self.record.overruns.append((called_at + timeout, self._now()))
+            self.record.overruns.append(Period(called_at + timeout, self._now()))
         if view is not None:
             results.append(Result(called_at, self._now(), is_current, view))
 

@@ -9,49 +9,60 @@ import pytest
 from ..__main__ import CALLERS, summary
 from ..schedule import CAN_SEED_SCHEDULER
 from .history import run, run_plan
-from .plan import Episode, Fault, Habits, Plan
+from .plan import CallPattern, Episode, Fault, Period, Plan
 
 pytestmark = pytest.mark.skipif(not CAN_SEED_SCHEDULER, reason="this trio has no hooks to seed its scheduler")
 
 HANG = (Episode(Fault.HANG, start=2, resume=2, end=12),)
-DESERTION = (Episode(Fault.DESERTION, start=2, resume=2, end=12),)
+PEERS_LEAVE = (Episode(Fault.PEERS_LEAVE, start=2, resume=2, end=12),)
 PAUSE = (Episode(Fault.PAUSE, start=2, resume=14, end=20),)
 FREEZE = (Episode(Fault.FREEZE, start=2, resume=14, end=20),)
 
-POLLING = Habits(timeout=0, interval=0.1, waits_for_first_view=True)
-SAMPLING = Habits(interval=1, iterates=False)
+POLLING = CallPattern(timeout=0, interval=0.1, waits_for_first_view=True)
+CALLS_CURRENT = CallPattern(interval=1, iterates=False)
 
 PARTITION_AND_CRASH = (
     Episode(Fault.PARTITION, start=5.363, resume=5.363, end=18.404),
     Episode(Fault.CRASH, start=19.721, resume=19.721, end=25.125),
 )
-IMPATIENT = (
-    Habits(timeout=0, interval=0.3, idle=((4.335, 5.627),)),
-    Habits(0.01, 1, iterates=False, cancelled=0.3, idle=((17.813, 19.988),), waits_for_first_view=True),
+SHORT_TIMEOUTS = (
+    CallPattern(timeout=0, interval=0.3, idle=(Period(4.335, 5.627),)),
+    CallPattern(
+        timeout=0.01,
+        interval=1,
+        iterates=False,
+        cancel_rate=0.3,
+        idle=(Period(17.813, 19.988),),
+        waits_for_first_view=True,
+    ),
 )
 RESTART = Episode(Fault.CRASH, start=10, resume=10, end=10.3)
 RESTART_AND_HANG = (RESTART, Episode(Fault.HANG, start=10.6, resume=10.6, end=70))
-RESTART_AND_DESERTION = (RESTART, Episode(Fault.DESERTION, start=10.6, resume=10.6, end=70))
-RARE = Habits(timeout=0, interval=9, waits_for_first_view=True)
+RESTART_AND_PEERS_LEAVE = (RESTART, Episode(Fault.PEERS_LEAVE, start=10.6, resume=10.6, end=70))
+RARE_CALLS = CallPattern(timeout=0, interval=9, waits_for_first_view=True)
 
 KNOWN_CALLERS = {
-    "rare-calls": Plan(0, "asyncio", RESTART_AND_HANG, end=75, tasks=(RARE,)),
-    "slow-reconnect": Plan(2, "blocking", RESTART_AND_DESERTION, end=75, tasks=(RARE,), pace=0.004),
-    "next_view-1s": Plan(0, "blocking", HANG, end=24, tasks=(Habits(timeout=1),)),
-    "wait_for-1s": Plan(0, "wait_for", HANG, end=24, tasks=(Habits(timeout=1),)),
-    "next_view-0s": Plan(0, "blocking", DESERTION, end=16, tasks=(POLLING,)),
-    "idle": Plan(0, "trio", PAUSE, end=26, tasks=(Habits(interval=1, iterates=False, idle=((1.5, 14.5),)),)),
-    "new": Plan(0, "asyncio", PAUSE, end=26, tasks=(Habits(),), start=14.5),
-    "frozen": Plan(0, "blocking", FREEZE, end=26, tasks=(SAMPLING,)),
-    "patient": Plan(0, "trio", PAUSE, end=26, tasks=(SAMPLING,), patience=math.inf),
-    "patient-loop": Plan(0, "trio", PAUSE, end=26, tasks=(Habits(),), patience=30),
-    "beside-current": Plan(0, "blocking", HANG, end=24, tasks=(Habits(timeout=0.2), SAMPLING)),
+    "rare-calls": Plan(0, "asyncio", RESTART_AND_HANG, end=75, tasks=(RARE_CALLS,)),
+    "slow-reconnect": Plan(
+        2, "blocking", RESTART_AND_PEERS_LEAVE, end=75, tasks=(RARE_CALLS,), request_delay=0.004
+    ),
+    "next_view-1s": Plan(0, "blocking", HANG, end=24, tasks=(CallPattern(timeout=1),)),
+    "wait_for-1s": Plan(0, "wait_for", HANG, end=24, tasks=(CallPattern(timeout=1),)),
+    "next_view-0s": Plan(0, "blocking", PEERS_LEAVE, end=16, tasks=(POLLING,)),
+    "idle": Plan(
+        0, "trio", PAUSE, end=26, tasks=(CallPattern(interval=1, iterates=False, idle=(Period(1.5, 14.5),)),)
+    ),
+    "new": Plan(0, "asyncio", PAUSE, end=26, tasks=(CallPattern(),), start=14.5),
+    "frozen": Plan(0, "blocking", FREEZE, end=26, tasks=(CALLS_CURRENT,)),
+    "patient": Plan(0, "trio", PAUSE, end=26, tasks=(CALLS_CURRENT,), patience=math.inf),
+    "patient-loop": Plan(0, "trio", PAUSE, end=26, tasks=(CallPattern(),), patience=30),
+    "beside-current": Plan(0, "blocking", HANG, end=24, tasks=(CallPattern(timeout=0.2), CALLS_CURRENT)),
     "cancelled-while-closing": Plan(
         4001425,
         "asyncio",
         PARTITION_AND_CRASH,
         end=32,
-        tasks=IMPATIENT,
+        tasks=SHORT_TIMEOUTS,
         start=3.708,
         patience=0.5,
         turn=0.018,
@@ -70,28 +81,30 @@ def test_watcher_does_not_report_stale_quorum(name):
 
 @pytest.mark.extended
 @pytest.mark.parametrize("timeout", [0, 0.1])
-@pytest.mark.parametrize("episodes", [DESERTION, HANG], ids=["desertion", "hang"])
+@pytest.mark.parametrize("episodes", [PEERS_LEAVE, HANG], ids=["peers-leave", "hang"])
 @pytest.mark.parametrize("backend", ["trio", "asyncio", "blocking"])
 def test_loop_learns_state_despite_current(backend, episodes, timeout):
-    careful = Habits(timeout=timeout, interval=0.7, mixed=1, waits_for_first_view=True)
-    outcome = run_plan(Plan(0, backend, episodes, end=32, tasks=(careful,)))
+    pattern = CallPattern(timeout=timeout, interval=0.7, current_rate=1, waits_for_first_view=True)
+    outcome = run_plan(Plan(0, backend, episodes, end=32, tasks=(pattern,)))
     assert outcome.violation is None, "\n".join([outcome.violation, *outcome.trace])
 
 
-HICCUP = (Episode(Fault.HICCUP, start=1, resume=1, end=1.01),)
+BRIEF_STALL = (Episode(Fault.BRIEF_STALL, start=1, resume=1, end=1.01),)
 SHORT_HANG = (Episode(Fault.HANG, start=9.9, resume=9.9, end=11.9),)
 
 CRASH = (Episode(Fault.CRASH, start=2.5, resume=2.5, end=6),)
-IDLE_POLLING = Habits(timeout=0, interval=1, idle=((3.5, 30),), waits_for_first_view=True)
+IDLE_POLLING = CallPattern(timeout=0, interval=1, idle=(Period(3.5, 30),), waits_for_first_view=True)
 HANG_AND_CRASH = (
     Episode(Fault.HANG, start=2.5, resume=2.5, end=6),
     Episode(Fault.CRASH, start=32.5, resume=32.5, end=36),
 )
-TWICE_IDLE = Habits(timeout=0, interval=1, idle=((5.5, 20), (33.5, 60)), waits_for_first_view=True)
+TWICE_IDLE = CallPattern(
+    timeout=0, interval=1, idle=(Period(5.5, 20), Period(33.5, 60)), waits_for_first_view=True
+)
 LONG_PAUSE = (Episode(Fault.PAUSE, start=2.5, resume=15, end=25),)
 IDLE_AFTER_LONG_QUERY = (
-    Habits(timeout=0, interval=1, idle=((15.5, 50),), waits_for_first_view=True),
-    Habits(interval=0.3, iterates=False, idle=((15, 55),)),
+    CallPattern(timeout=0, interval=1, idle=(Period(15.5, 50),), waits_for_first_view=True),
+    CallPattern(interval=0.3, iterates=False, idle=(Period(15, 55),)),
 )
 
 FALSE_ALARMS = {
@@ -100,11 +113,17 @@ FALSE_ALARMS = {
     ),
     "saved-view-after-second-idle": Plan(0, "asyncio", HANG_AND_CRASH, end=66, tasks=(TWICE_IDLE,)),
     "saved-view-after-idle": Plan(0, "asyncio", CRASH, end=36, tasks=(IDLE_POLLING,)),
-    "run-in-slow-loop": Plan(0, "asyncio", HICCUP, end=120, turn=0.7),
-    "connect-in-slow-loop": Plan(0, "asyncio", HICCUP, end=12, tasks=(SAMPLING,), turn=0.1),
-    "loop-in-slow-loop": Plan(0, "trio", HICCUP, end=120, tasks=(Habits(),), turn=0.7),
+    "run-in-slow-loop": Plan(0, "asyncio", BRIEF_STALL, end=120, turn=0.7),
+    "connect-in-slow-loop": Plan(0, "asyncio", BRIEF_STALL, end=12, tasks=(CALLS_CURRENT,), turn=0.1),
+    "loop-in-slow-loop": Plan(0, "trio", BRIEF_STALL, end=120, tasks=(CallPattern(),), turn=0.7),
     "current-after-short-hang": Plan(
-        0, "blocking", SHORT_HANG, end=45, tasks=(Habits(interval=10, iterates=False),), token=10, hold=1.9
+        0,
+        "blocking",
+        SHORT_HANG,
+        end=45,
+        tasks=(CallPattern(interval=10, iterates=False),),
+        token=10,
+        token_hold=1.9,
     ),
 }
 
@@ -112,10 +131,10 @@ FALSE_ALARMS = {
 @pytest.mark.extended
 @pytest.mark.parametrize("name", FALSE_ALARMS)
 def test_watcher_raises_no_false_alarm(name):
-    """Each of these callers was once told that a healthy cluster had no known quorum."""
+    """Each of these callers once received UNKNOWN from a healthy cluster."""
     outcome = run_plan(FALSE_ALARMS[name])
     assert outcome.violation is None, "\n".join([outcome.violation, *outcome.trace])
-    assert outcome.answers
+    assert outcome.results
 
 
 @pytest.mark.extended
@@ -123,8 +142,8 @@ def test_watcher_raises_no_false_alarm(name):
 def test_isolated_node_does_not_report_stale_quorum(seed):
     """The status of the old ring must not be combined with the healthy statistics of the new one."""
     partition = Episode(Fault.PARTITION, start=0.1, resume=0.1, end=8.4)
-    tasks = (Habits(iterates=False),)
-    outcome = run_plan(Plan(seed, "trio", (partition,), end=8.5, tasks=tasks, start=8, pace=0.004))
+    tasks = (CallPattern(iterates=False),)
+    outcome = run_plan(Plan(seed, "trio", (partition,), end=8.5, tasks=tasks, start=8, request_delay=0.004))
     assert outcome.violation is None
 
 
@@ -138,9 +157,9 @@ def test_invariants_hold_for_random_api_calls(seed):
 
 REGRESSION_SEEDS = {
     75_226_145: "after an idle minute, another thread's query made an old timeout look like a hang",
-    75_226_452: "the promises missed that the iterating task was waiting in current()",
+    75_226_452: "the checks missed that the iterating task was waiting in current()",
     75_227_717: "the virtual clock never reached a deadline that was a rounding error away",
-    838_574_532: "the promises missed that two long idle periods in a row permit an old alarm",
+    838_574_532: "the checks missed that two long idle periods in a row permit an old alarm",
 }
 """Seeds that have found a bug in the past."""
 

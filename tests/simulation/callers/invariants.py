@@ -1,4 +1,4 @@
-"""The promises of the manual, checked against a history.
+"""The invariants that the manual guarantees, checked against a history.
 
 They are from docs/library/reliability.md, docs/reference/limits.md and docs/operations/run.md.
 
@@ -12,9 +12,10 @@ The faults determine a list of `Expectation`s. They come from the plan and the d
 5. A task that iterates, or is the only one, sees each announced change exactly once and in order.
 6. No call returns UNKNOWN, and the function doesn't stop, without a fault that explains it.
 7. A call overruns its timeout by no more than the bound.
-8. Promises 2 and 3 also hold for the iterator's views alone, whatever `current()` has returned to its task.
+8. Invariants 2 and 3 also hold for the iterator's views alone, whatever `current()` has returned to its task.
 
-In a slow event loop, the bounds grow by a number of turns. A slow loop explains no alarm.
+An alarm is a view that is not QUORATE. In a slow event loop, the bounds grow by a number of turns.
+A slow loop explains no alarm.
 """
 
 from __future__ import annotations
@@ -28,11 +29,11 @@ from typing import Final
 
 from votequorum_ipc import Connected, Lost, MembershipChanged, QuorumChanged, QuorumState, QuorumView
 
-from ..actors import told
-from ..claims import Told, derived, short
-from ..world import Announced
-from .plan import CONNECT_TURNS, DEFAULT_PATIENCE, Episode, Fault, Habits, Plan
-from .program import Record, Result
+from ..actors import format_view
+from ..invariants import AnnouncedChange, expected_changes, format_changes
+from ..world import Announcement
+from .plan import CONNECT_TURNS, DEFAULT_PATIENCE, CallPattern, Episode, Fault, Period, Plan
+from .program import Belief, Record, Result
 
 SLACK: Final = 0.25
 """The seconds that we add to each bound, for the round trips to a slow daemon."""
@@ -82,10 +83,6 @@ _QUERY_TURNS: Final = 15
 _RECONNECT_TURNS: Final = 120
 """How many turns of the event loop a query may take if it closes dead connections and opens new ones."""
 
-Period = tuple[float, float]
-Belief = tuple[float, bool]
-"""A time, and whether the program considers its node quorate from then on."""
-
 
 @dataclass(frozen=True, slots=True)
 class Expectation:
@@ -133,44 +130,61 @@ def _run_bounds(plan: Plan) -> Bounds:
 
 def expectations(plan: Plan, bounds: Bounds) -> Iterator[Expectation]:
     """Yield what the faults of a plan demand from its program."""
-    episodes = [episode for episode in plan.episodes if episode.fault is not Fault.HICCUP]
+    episodes = [episode for episode in plan.episodes if episode.fault is not Fault.BRIEF_STALL]
     starts = [*(episode.start for episode in episodes), plan.end - SLACK]
-    yield Expectation(True, 0, 0, starts[0], "the start")
+    yield Expectation(quorate=True, since=0, within=0, until=starts[0], cause="the start")
     settled_at = 0.0
     for episode, next_start in zip(episodes, starts[1:], strict=True):
-        yield from _during(episode, plan, bounds)
+        yield from _expectations_during(episode, plan, bounds)
         if episode.fault in (Fault.HANG, Fault.PAUSE, Fault.FREEZE):
             # Quorum is unknown until a new ring forms or totem's timeouts expire. A new watcher can't tell
             # whether its first ring is new, and a short pause leads to no new ring.
             resumed_at = episode.end if episode.fault is Fault.HANG else episode.resume
             settled_at = resumed_at + plan.token + plan.consensus
         within = max(settled_at - episode.end, 0) + _RECONNECT_DELAY
-        yield Expectation(True, episode.end, within, next_start, f"the end of the {episode.fault}")
+        yield Expectation(
+            quorate=True,
+            since=episode.end,
+            within=within,
+            until=next_start,
+            cause=f"the end of the {episode.fault}",
+        )
 
 
-def _during(episode: Episode, plan: Plan, bounds: Bounds) -> Iterator[Expectation]:
-    start, resume, end = episode.start, episode.resume, episode.end
-    cause = f"the {episode.fault} began"
+def _expectations_during(episode: Episode, plan: Plan, bounds: Bounds) -> Iterator[Expectation]:
+    """Yield the expectations that apply while an episode lasts."""
+    start = episode.start
+    resume = episode.resume
+
+    def not_quorate(within: float, until: float = episode.end) -> Expectation:
+        return Expectation(False, start, within, until, cause=f"the {episode.fault} began")
+
     match episode.fault:
         case Fault.HANG:
-            yield Expectation(False, start, bounds.hang, end, cause)
+            yield not_quorate(within=bounds.hang)
         case Fault.PAUSE | Fault.FREEZE:
-            yield Expectation(False, start, bounds.hang, resume, cause)
+            yield not_quorate(within=bounds.hang, until=resume)
             due = start + bounds.pause
             if resume - start <= plan.token:
                 # A short pause is ignored, so the program may notice no earlier than `getinfo` does.
                 due = max(due, start + plan.token + plan.consensus)
-            yield Expectation(False, resume, max(due - resume, 0), end, "the isolated daemon resumed")
+            yield Expectation(
+                quorate=False,
+                since=resume,
+                within=max(due - resume, 0),
+                until=episode.end,
+                cause="the isolated daemon resumed",
+            )
         case Fault.PARTITION:
-            yield Expectation(False, start, bounds.partition, end, cause)
+            yield not_quorate(within=bounds.partition)
         case Fault.CRASH:
-            yield Expectation(False, start, bounds.crash, end, cause)
-        case Fault.DESERTION:
-            yield Expectation(False, start, 0, end, cause)
+            yield not_quorate(within=bounds.crash)
+        case Fault.PEERS_LEAVE:
+            yield not_quorate(within=0)
 
 
-def violations(plan: Plan, record: Record, announced: Sequence[Announced]) -> Iterator[str]:
-    """Yield a description of each broken promise."""
+def violations(plan: Plan, record: Record, announced: Sequence[Announcement]) -> Iterator[str]:
+    """Yield a description of each violated invariant."""
     if not plan.tasks:
         yield from _check_work(plan, record.work)
         yield from _check_stops(plan, record.work)
@@ -180,14 +194,15 @@ def violations(plan: Plan, record: Record, announced: Sequence[Announced]) -> It
         yield from _check_result(plan, result, saved_for)
         yield from _check_alarm(plan, result, saved_for)
     yield from _check_overruns(plan, record.overruns)
-    habits, results = plan.tasks[0], record.results[0]
-    if habits.iterates:
-        yield from _check_iteration(plan, habits, results, record.detours)
-        yield from _check_loop(plan, habits, results, record.detours)
+    pattern = plan.tasks[0]
+    results = record.results[0]
+    if pattern.iterates:
+        yield from _check_iteration(plan, pattern, results, record.failed_current_calls)
+        yield from _check_loop(plan, pattern, results, record.failed_current_calls)
     if len(plan.tasks) > 1:
         # Tasks that only call `current()` share the changes between them.
         results = list(itertools.dropwhile(lambda result: result.is_current, results))
-    yield from _check_changes([result.view for result in results], derived(announced, False))
+    yield from _check_changes([result.view for result in results], expected_changes(announced, quorate=False))
 
 
 def _saved_for(result: Result, requests: list[Period]) -> float:
@@ -196,18 +211,19 @@ def _saved_for(result: Result, requests: list[Period]) -> float:
     The watcher can't tell such a task from one that always calls rarely, so it hands over the alarm that the
     previous request has left. Withholding that alarm would break the bound for a fault.
     """
-    count = bisect.bisect_right(requests, result.called_at, key=lambda request: request[0])
+    count = bisect.bisect_right(requests, result.called_at, key=lambda request: request.start)
     if result.is_current or count < 3:
         return 0
-    (_, first_end), (second_start, second_end), (third_start, _) = requests[count - 3 : count]
-    if min(second_start - first_end, third_start - second_end) <= _MAX_ALARM_AGE:
+    first, second, third = requests[count - 3 : count]
+    if min(second.start - first.end, third.start - second.end) <= _MAX_ALARM_AGE:
         return 0
-    return result.called_at - second_start
+    return result.called_at - second.start
 
 
 def _check_result(plan: Plan, result: Result, saved_for: float) -> Iterator[str]:
-    """Promises 1, 3 and 4, for one view."""
-    view, returned_at = result.view, result.returned_at
+    """Invariants 1, 3 and 4, for one view."""
+    view = result.view
+    returned_at = result.returned_at
     bounds = _current_bounds(plan) if result.is_current else _loop_bounds(plan)
     for expected in expectations(plan, bounds):
         turns = CONNECT_TURNS if expected.quorate else _RETURN_TURNS
@@ -218,22 +234,22 @@ def _check_result(plan: Plan, result: Result, saved_for: float) -> Iterator[str]
             due += max(_alarm_age(plan.tasks[0]), saved_for)
         applies = due < returned_at < expected.until
         if applies and (view.state is QuorumState.QUORATE) != expected.quorate:
-            yield f"at {returned_at:.3f} a call returns {told(view)}, {expected.describe(returned_at)}"
+            yield f"at {returned_at:.3f} a call returns {format_view(view)}, {expected.describe(returned_at)}"
     if result.is_current and view.state is not QuorumState.UNKNOWN:
-        for start, end in map(_stopped, plan.episodes):
+        for start, end in map(_stopped_period, plan.episodes):
             if start < result.called_at and returned_at < end:
-                yield f"at {returned_at:.3f} current() returns {told(view)} from a stopped daemon"
+                yield f"at {returned_at:.3f} current() returns {format_view(view)} from a stopped daemon"
 
 
-def _alarm_age(habits: Habits) -> float:
+def _alarm_age(pattern: CallPattern) -> float:
     """Return how much older an alarm may be because the task calls less often than a loop would poll."""
-    if habits.interval <= _POLL_INTERVAL:
+    if pattern.interval <= _POLL_INTERVAL:
         return 0
-    return 2 * (habits.interval + _OVERRUN)
+    return 2 * (pattern.interval + _OVERRUN)
 
 
 def _check_alarm(plan: Plan, result: Result, saved_for: float) -> Iterator[str]:
-    """Promise 6, for one view."""
+    """Invariant 6, for one view."""
     if result.view.state is not QuorumState.UNKNOWN:
         return
     since = result.called_at
@@ -245,11 +261,12 @@ def _check_alarm(plan: Plan, result: Result, saved_for: float) -> Iterator[str]:
             if start < since <= end <= result.returned_at:
                 since = min(since, max(start, result.called_at - _MAX_ALARM_AGE))
     if not _has_fault(plan, since, result.returned_at):
-        yield f"at {result.returned_at:.3f} a call returns {told(result.view)}, although there is no fault"
+        view = format_view(result.view)
+        yield f"at {result.returned_at:.3f} a call returns {view}, although there is no fault"
 
 
 def _check_stops(plan: Plan, work: list[Belief]) -> Iterator[str]:
-    """Promise 6, for `run_while_quorate`. After a fault, reconnecting may outlast the permission to run."""
+    """Invariant 6, for `run_while_quorate`. After a fault, reconnecting may outlast the permission to run."""
     for moment, is_running in work:
         since = moment - _run_bounds(plan).hang - _QUERY_TURNS * plan.turn
         if not is_running and moment < plan.end - SLACK and not _has_fault(plan, since, moment):
@@ -257,13 +274,13 @@ def _check_stops(plan: Plan, work: list[Belief]) -> Iterator[str]:
 
 
 def _check_overruns(plan: Plan, overruns: list[Period]) -> Iterator[str]:
-    """Promise 7. It doesn't apply to a program that is frozen."""
-    frozen = [_stopped(episode) for episode in plan.episodes if episode.fault is Fault.FREEZE]
+    """Invariant 7. It doesn't apply to a program that is frozen."""
+    frozen = [_stopped_period(episode) for episode in plan.episodes if episode.fault is Fault.FREEZE]
     for expired_at, ended_at in overruns:
         if any(start <= ended_at and expired_at <= end for start, end in frozen):
             continue
         bound = _OVERRUN
-        if plan.pace or any(episode.start <= ended_at for episode in plan.episodes):
+        if plan.request_delay or any(episode.start <= ended_at for episode in plan.episodes):
             bound = plan.patience + _HANDSHAKE_OVERRUN
         if ended_at - expired_at > bound + _TIMER_SLACK + _RECONNECT_TURNS * plan.turn:
             yield f"at {ended_at:.3f} a call has overrun its timeout by {ended_at - expired_at:.3f} s"
@@ -272,61 +289,67 @@ def _check_overruns(plan: Plan, overruns: list[Period]) -> Iterator[str]:
 def _has_fault(plan: Plan, since: float, until: float) -> bool:
     """Return whether a fault or the recovery from it overlaps a period."""
     for episode in plan.episodes:
-        stopped_at, resumed_at = _stopped(episode)
+        stopped_at, resumed_at = _stopped_period(episode)
         recovered_at = episode.end
         if resumed_at - stopped_at > plan.token:
             recovered_at = max(recovered_at, resumed_at + plan.token + plan.consensus + _TOKEN_WAIT)
-        if episode.fault is not Fault.HICCUP and episode.start <= until and since <= recovered_at + SLACK:
+        if (
+            episode.fault is not Fault.BRIEF_STALL
+            and episode.start <= until
+            and since <= recovered_at + SLACK
+        ):
             return True
     return False
 
 
-def _stopped(episode: Episode) -> Period:
+def _stopped_period(episode: Episode) -> Period:
     """Return the period during which an episode stops the daemon. It may be empty."""
-    if episode.fault in (Fault.HANG, Fault.HICCUP):
-        return episode.start, episode.end
-    return episode.start, episode.resume
+    if episode.fault in (Fault.HANG, Fault.BRIEF_STALL):
+        return Period(episode.start, episode.end)
+    return Period(episode.start, episode.resume)
 
 
 def _check_iteration(
-    plan: Plan, habits: Habits, results: list[Result], detours: list[Period]
+    plan: Plan, pattern: CallPattern, results: list[Result], failed_current_calls: list[Period]
 ) -> Iterator[str]:
-    """Promises 2 and 3, for the most recent view of the task that iterates."""
-    beliefs = [(result.returned_at, result.view.state is QuorumState.QUORATE) for result in results]
-    lag = _lag(plan, habits)
-    for belief, moment, expected in _wrong_beliefs(plan, _loop_bounds(plan), beliefs, habits.idle, lag):
+    """Invariants 2 and 3, for the most recent view of the task that iterates."""
+    beliefs = [Belief(result.returned_at, result.view.state is QuorumState.QUORATE) for result in results]
+    lag = _lag(plan, pattern)
+    for belief, moment, expected in _wrong_beliefs(plan, _loop_bounds(plan), beliefs, pattern.idle, lag):
         if expected.quorate and _can_starve(plan):
             continue
         # Time in `current()` is an interval between two requests for the next view, so it adds to the bound.
         # One such call may take twice `patience`.
         due = expected.since + expected.within + lag + SLACK
-        ends = [min(end, start + 2 * plan.patience) for start, end in detours if start <= due]
+        ends = [min(end, start + 2 * plan.patience) for start, end in failed_current_calls if start <= due]
         if any(moment <= end + lag + SLACK for end in ends):
             continue
         state = "is still QUORATE" if belief else "is still not QUORATE"
         yield f"at {moment:.3f} the latest view {state}, {expected.describe(moment)}"
 
 
-def _check_loop(plan: Plan, habits: Habits, results: list[Result], detours: list[Period]) -> Iterator[str]:
-    """Promise 8. A first `current()` counts as the first view, because the program has no `for` loop."""
+def _check_loop(
+    plan: Plan, pattern: CallPattern, results: list[Result], failed_current_calls: list[Period]
+) -> Iterator[str]:
+    """Invariant 8. A first `current()` counts as the first view, because the program has no `for` loop."""
     iterated = results[:1] + [result for result in results[1:] if not result.is_current]
-    calls = [(result.called_at, result.returned_at) for result in results if result.is_current]
-    for violation in _check_iteration(plan, habits, iterated, detours + calls):
+    calls = [Period(result.called_at, result.returned_at) for result in results if result.is_current]
+    for violation in _check_iteration(plan, pattern, iterated, failed_current_calls + calls):
         yield f"apart from current(), {violation}"
 
 
-def _lag(plan: Plan, habits: Habits) -> float:
+def _lag(plan: Plan, pattern: CallPattern) -> float:
     """Return how much later than `async for` in a responsive event loop a task may learn of a change."""
     # One call notices a problem, and a later one finds that it has lasted too long. If that call is async and
     # gets cancelled, a third one returns the view.
     intervals = 2 if plan.backend == "blocking" else 3
-    return intervals * (habits.interval + _OVERRUN + _QUERY_TURNS * plan.turn)
+    return intervals * (pattern.interval + _OVERRUN + _QUERY_TURNS * plan.turn)
 
 
 def _can_starve(plan: Plan) -> bool:
     """Whether the loop relies on saved views, and each QUORATE one is outdated before the next call."""
     iterator, *others = plan.tasks
-    query_time = _QUERY_TIME + _QUERY_DELAYS * plan.pace + _QUERY_TURNS * plan.turn
+    query_time = _QUERY_TIME + _QUERY_DELAYS * plan.request_delay + _QUERY_TURNS * plan.turn
     if plan.backend == "blocking" or iterator.timeout > query_time:
         return False
     max_age = _MAX_AGE_IN_POLLS * min(_POLL_INTERVAL, (plan.token + plan.consensus) / 4)
@@ -336,7 +359,7 @@ def _can_starve(plan: Plan) -> bool:
 
 
 def _check_work(plan: Plan, work: list[Belief]) -> Iterator[str]:
-    """Promises 1 to 3, for `run_while_quorate`."""
+    """Invariants 1 to 3, for `run_while_quorate`."""
     lag = _QUERY_TURNS * plan.turn
     for is_running, moment, expected in _wrong_beliefs(plan, _run_bounds(plan), work, (), lag):
         state = "is running" if is_running else "is not running"
@@ -347,7 +370,7 @@ def _wrong_beliefs(
     plan: Plan, bounds: Bounds, beliefs: list[Belief], idle: Sequence[Period], lag: float
 ) -> Iterator[tuple[bool, float, Expectation]]:
     """Yield each belief that outlasts an expectation's bound, with the last moment at which it was wrong."""
-    spans = list(itertools.pairwise([(0.0, False), *beliefs, (plan.end, False)]))
+    spans = list(itertools.pairwise([Belief(0.0, False), *beliefs, Belief(plan.end, False)]))
     for active_from, active_until in _active_periods(plan, idle):
         for expected in expectations(plan, bounds):
             # The bound starts over when a program returns from an idle period.
@@ -355,24 +378,24 @@ def _wrong_beliefs(
             if expected.quorate:
                 due += lag  # Connecting to a slow daemon takes several calls, with growing allowances.
                 due += CONNECT_TURNS * plan.turn
-            for (held_from, belief), (held_until, _) in spans:
-                last = min(held_until, active_until, expected.until)
-                if belief != expected.quorate and max(held_from, due) < last:
-                    yield belief, last, expected
+            for belief, next_belief in spans:
+                last = min(next_belief.since, active_until, expected.until)
+                if belief.quorate != expected.quorate and max(belief.since, due) < last:
+                    yield belief.quorate, last, expected
 
 
 def _active_periods(plan: Plan, idle: Sequence[Period]) -> Iterator[Period]:
     """Yield the periods during which a task is neither idle nor frozen."""
-    frozen = [_stopped(episode) for episode in plan.episodes if episode.fault is Fault.FREEZE]
+    frozen = [_stopped_period(episode) for episode in plan.episodes if episode.fault is Fault.FREEZE]
     active_from = plan.start
-    for start, end in [*sorted([*idle, *frozen]), (plan.end, math.inf)]:
+    for start, end in [*sorted([*idle, *frozen]), Period(plan.end, math.inf)]:
         if active_from < start:
-            yield active_from, start
+            yield Period(active_from, start)
         active_from = max(active_from, end)
 
 
-def _check_changes(views: list[QuorumView], announced: list[Told]) -> Iterator[str]:
-    """Promise 5. Changes may be missing only if the connection was lost in between."""
+def _check_changes(views: list[QuorumView], announced: list[AnnouncedChange]) -> Iterator[str]:
+    """Invariant 5. Changes may be missing only if the connection was lost in between."""
     positions = _positions(announced)
     position = None
     changes = []
@@ -381,21 +404,26 @@ def _check_changes(views: list[QuorumView], announced: list[Told]) -> Iterator[s
         if view.status is None:
             continue
         reached = positions[view.status.ring_id, view.status.quorate]
-        reported = [change for change in changes if isinstance(change, Told)]
+        reported = [change for change in changes if isinstance(change, AnnouncedChange)]
         expected = announced[position:reached]
         if position is None or any(isinstance(change, Connected | Lost) for change in changes):
-            is_right = _is_subsequence(reported, expected)
+            is_correct = _is_subsequence(reported, expected)
         else:
-            is_right = reported == expected and position <= reached
-        if not is_right:
-            yield f"the changes up to {told(view)} are {short(reported)}, but {short(expected)} was announced"
-        position, changes = reached, []
+            is_correct = reported == expected and position <= reached
+        if not is_correct:
+            yield (
+                f"the changes up to {format_view(view)} are {format_changes(reported)}, "
+                f"but {format_changes(expected)} was announced"
+            )
+        position = reached
+        changes = []
 
 
-def _positions(announced: list[Told]) -> dict[tuple[object, bool], int]:
+def _positions(announced: list[AnnouncedChange]) -> dict[tuple[object, bool], int]:
     """Map each ring and quorum state to the number of changes that led to it."""
     positions = {}
-    ring_id, quorate = None, False
+    ring_id = None
+    quorate = False
     for position, change in enumerate(announced, start=1):
         match change:
             case MembershipChanged():
@@ -406,6 +434,6 @@ def _positions(announced: list[Told]) -> dict[tuple[object, bool], int]:
     return positions
 
 
-def _is_subsequence(part: list[Told], whole: list[Told]) -> bool:
+def _is_subsequence(part: list[AnnouncedChange], whole: list[AnnouncedChange]) -> bool:
     remaining = iter(whole)
     return all(change in remaining for change in part)
