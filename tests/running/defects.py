@@ -139,15 +139,15 @@ def quorate_minority_trusted() -> contextlib.AbstractContextManager[Any]:
 
 
 def no_supervisor() -> contextlib.AbstractContextManager[Any]:
-    original = World._guard
+    original = World._enforce_deadline
 
     def patched(self: World, work: Work) -> None:
         if work.member.alive and not work.member.frozen:
             original(self, work)
         else:
-            self.after(1.0, self._guard, work)
+            self.after(1.0, self._enforce_deadline, work)
 
-    return mock.patch.object(World, "_guard", patched)
+    return mock.patch.object(World, "_enforce_deadline", patched)
 
 
 DEFECTS: Final[dict[str, tuple[Defect, Callable[[ScenarioContext], None]]]] = {

@@ -14,20 +14,42 @@ import dataclasses
 import functools
 import random
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from votequorum_ipc.running.rules import HEARTBEAT, Contender, Message, MessageKind, Terms, _PeerTerms
 from votequorum_ipc.running.settings import is_majority, unsafe_reason
 from votequorum_ipc.types import NodeInfo, RingId
 
-from .corosync import DEVICE_KEEPS, Corosync, Ring
+from .corosync import DEVICE_VOTE_LIFETIME, Callback, Corosync, Ring
 
 STOP_WITHIN: Final = 10.0
-TERMS: Final = {
-    False: Terms(10.0, STOP_WITHIN),
-    True: Terms(25.0, STOP_WITHIN, DEVICE_KEEPS),
-}
-"""The lock's timing parameters, keyed by whether the cluster has a quorum device."""
+"""The seconds that the command has to exit after SIGTERM."""
+
+TERMS: Final = Terms(lease=10.0, stop_within=STOP_WITHIN)
+TERMS_WITH_DEVICE: Final = Terms(lease=25.0, stop_within=STOP_WITHIN, device=DEVICE_VOTE_LIFETIME)
+"""The lock's timing parameters, without and with a quorum device."""
+
+# Delays, in seconds.
+CPG_LATENCY: Final = 0.001
+MAX_QUORUM_LATENCY: Final = 0.01
+SUPERVISOR_LATENCY: Final = 0.01  # until the supervisor notices that `run` is dead
+PROMPT_EXIT: Final = 0.02  # until a well-behaved command exits after SIGTERM
+MAX_KILL_DELAY: Final = 0.3  # until a command is dead, after the stop timeout
+QUICK_RESTART: Final = 0.1
+CONDITION_INTERVAL: Final = 0.02  # between two checks in `ScenarioContext.when`
+FOREVER: Final = 1e9
+
+STOPPED_REPEATS: Final = 4
+"""How many times a supervisor sends STOPPED."""
+
+STARTUP_TIME: Final = 14
+"""The seconds until the first member has the lock, in addition to the quiet period."""
+
+FAULT_DURATION: Final = 45
+"""For how many seconds the last fault remains in place."""
+
+RECOVERY_INTERVAL: Final = 5
+"""The seconds between two checks for a holder, after the final repair."""
 
 
 @dataclasses.dataclass(eq=False)
@@ -35,103 +57,124 @@ class Work:
     """One run of the command."""
 
     member: Member
-    until: float
-    ends: bool = False
+    deadline: float
+    """The deadline that the supervisor enforces."""
+    is_stopping: bool = False
     """Whether the command has been told to stop."""
-    told_by_run: bool = False
+    stopped_by_run: bool = False
     """Whether `run` requested the stop, as opposed to the supervisor acting on its own."""
+
+    def describe(self) -> str:
+        if self.is_stopping:
+            return f"{self.member.id} (stopping)"
+        return self.member.id
+
+
+def _inform_of_quiet_period(contender: Contender, quiet_period: float, now: float) -> None:
+    """Make a contender behave as if a peer had just announced this quiet period."""
+    contender._peer_terms[""] = _PeerTerms(quiet_period, now)
 
 
 class Member:
     """A `run` process. It gets events with a delay, and can be frozen or killed (unlike its supervisor)."""
 
     def __init__(self, world: World, node: int, name: str) -> None:
-        self.world, self.node, self.id = world, node, name
+        self.world = world
+        self.node = node
+        self.id = name
         self.contender = Contender(name, world.terms, world.now)
-        self.contender._peer_terms[""] = _PeerTerms(world.longest, world.now)
-        self.alive, self.frozen, self.in_group = True, False, False
-        self.is_old = node in world.old_nodes
+        _inform_of_quiet_period(self.contender, world.longest_quiet_period, world.now)
+        self.alive = True
+        self.frozen = False
+        self.is_version_0_1 = node in world.old_nodes
         """Whether this member follows the rules of version 0.1, which has no `majority_ring`."""
-        self.asked = 0
-        """The `Daemon.life` value of the corosync instance that we last sent a join request to."""
+        self.joined_generation = 0
+        """The `Daemon.generation` at the time of our last join request."""
         self.work: Work | None = None
-        self.leaves = False
-        self.ended_meanwhile: Work | None = None
-        self._from_cpg: list[tuple[Callable[..., None], tuple[Any, ...]]] = []
-        self._from_quorum: list[tuple[Callable[..., None], tuple[Any, ...]]] = []
+        self.is_exiting = False
+        """Whether this process has been asked to exit."""
+        self.unreported_exit: Work | None = None
+        """A command that has exited while this process was frozen or dead."""
+        self._cpg_events: list[Callback] = []
+        self._quorum_events: list[Callback] = []
         world.after(world.random.random() * HEARTBEAT, self._tick)
 
     # --- events from corosync (the `Client` protocol) ---
 
-    def ring(self, ring: RingId) -> None:
-        self._tell(self._from_cpg, 0.001, self.contender.on_ring, ring)
+    def on_ring(self, ring: RingId) -> None:
+        self._enqueue(self._cpg_events, CPG_LATENCY, self.contender.on_ring, ring)
 
-    def decision(self, ring: Ring, info: NodeInfo) -> None:
-        self._tell(self._from_quorum, self.world.random.random() * 0.01, self._on_decision, ring, info)
+    def on_quorum(self, ring: Ring, info: NodeInfo) -> None:
+        delay = self.world.random.random() * MAX_QUORUM_LATENCY
+        self._enqueue(self._quorum_events, delay, self._handle_quorum, ring, info)
 
-    def _on_decision(self, ring: Ring, info: NodeInfo, now: float) -> None:
+    def _handle_quorum(self, ring: Ring, info: NodeInfo, now: float) -> None:
         self.contender.on_quorum(ring.id, info.quorate, now)
         members = [node + 1 for node in ring.members]
-        if not self.is_old and is_majority(members, self.world.nodelist, self.world.device):
+        if not self.is_version_0_1 and is_majority(members, self.world.nodelist, self.world.device):
             self.contender.majority_ring = ring.id
         if info.quorum:  # A node that has just started has not decided anything yet.
             self.contender.set_unsafe(unsafe_reason(info, self.world.nodelist))
 
-    def deliver(self, node: int, message: Message) -> None:
-        self._tell(self._from_cpg, 0.001, self.contender.on_message, message, node)
+    def on_message(self, node: int, message: Message) -> None:
+        self._enqueue(self._cpg_events, CPG_LATENCY, self.contender.on_message, message, node)
 
-    def lost(self) -> None:
-        self.in_group = False
-        self._tell(self._from_cpg, 0.001, self.contender.on_disconnect)
+    def on_disconnect(self) -> None:
+        self._enqueue(self._cpg_events, CPG_LATENCY, self.contender.on_disconnect)
 
-    def _tell(self, queue: list[Any], late: float, function: Callable[..., None], *args: Any) -> None:
-        queue.append((function, args))
-        self.world.after(late, self._read, queue)
+    def _enqueue(
+        self, queue: list[Callback], delay: float, function: Callable[..., None], *args: Any
+    ) -> None:
+        """Queue an event, and dispatch the queue after `delay` seconds."""
+        queue.append(Callback(function, args))
+        self.world.after(delay, self._dispatch, queue)
 
-    def _read(self, queue: list[Any]) -> None:
+    def _dispatch(self, queue: list[Callback]) -> None:
         if self.alive and not self.frozen:
             events = queue[:]
             queue.clear()
             for function, args in events:
                 function(*args, self.world.now)
-                self._act()
+                self._apply_decisions()
 
     # --- actions ---
 
     def _tick(self) -> None:
         if self.alive:
             if not self.frozen:
-                self._look()
+                self._poll()
             self.world.after(HEARTBEAT, self._tick)
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
+        """Join the group if corosync has restarted, and run the contender's timers."""
         daemon = self.world.daemons[self.node]
-        if daemon.up and self.asked != daemon.life:
-            self.asked = daemon.life
+        if daemon.up and self.joined_generation != daemon.generation:
+            self.joined_generation = daemon.generation
             self.world.join(self.node, self)
         self.contender.tick(self.world.now)
-        self._act()
+        self._apply_decisions()
 
-    def _act(self) -> None:
+    def _apply_decisions(self) -> None:
         """Send the contender's messages, and start, extend or stop the command to match its deadline."""
-        contender, world = self.contender, self.world
-        if contender.deadline is not None and not world.now < contender.deadline:
+        contender = self.contender
+        world = self.world
+        if contender.deadline is not None and world.now >= contender.deadline:
             contender.tick(world.now)
         if contender.deadline is None:
             if self.work is not None:
-                world.end(self.work, contender.reason, by_run=True)
+                world.stop_work(self.work, contender.reason, by_run=True)
         elif self.work is None:
-            self.work = world.begin(self, contender.deadline)
+            self.work = world.start_work(self, contender.deadline)
         else:
-            world.change(self.work, contender.deadline)
+            world.move_deadline(self.work, contender.deadline)
         # Send messages last, so that the supervisor learns of a shorter deadline before other members do.
         for message in contender.outgoing:
             world.request(self.node, message)
         contender.outgoing.clear()
         if contender.finished and self.alive:
-            self._gone("ends")
+            self._exit("exits")
 
-    def work_ended(self, work: Work) -> None:
+    def on_work_exit(self, work: Work) -> None:
         """Handle the supervisor's report that the command has stopped.
 
         The supervisor notifies the group itself if this process is dead, or was frozen when the deadline
@@ -139,34 +182,34 @@ class Member:
         """
         if self.alive and not self.frozen:
             self.work = None
-            self.contender.on_work_stopped(self.world.now, final=self.leaves)
-            self._act()
+            self.contender.on_work_stopped(self.world.now, final=self.is_exiting)
+            self._apply_decisions()
         else:
-            self.ended_meanwhile = work
-            if not (self.alive and work.told_by_run):
-                self.world.say_stopped(self)
+            self.unreported_exit = work
+            if not (self.alive and work.stopped_by_run):
+                self.world.send_stopped(self)
 
     # --- faults ---
 
-    def finish(self) -> None:
+    def shut_down(self) -> None:
         """Shut down cleanly."""
         if self.alive and not self.frozen:
-            self.world.note(f"{self.id} is asked to end")
-            self.leaves = True
+            self.world.log_event(f"{self.id} is asked to exit")
+            self.is_exiting = True
             if self.work is not None:
-                self.world.end(self.work, "asked to end", by_run=True)
+                self.world.stop_work(self.work, "asked to exit", by_run=True)
             else:
                 self.contender.on_work_stopped(self.world.now, final=True)
-                self._act()
+                self._apply_decisions()
 
     def kill(self) -> None:
         if self.alive:
-            self._gone("is killed")
+            self._exit("is killed")
             if self.work is not None:
-                self.world.after(0.01, self.world.end, self.work, "its `run` was killed")
+                self.world.after(SUPERVISOR_LATENCY, self.world.stop_work, self.work, "its `run` was killed")
 
-    def _gone(self, how: str) -> None:
-        self.world.note(f"{self.id} {how}")
+    def _exit(self, description: str) -> None:
+        self.world.log_event(f"{self.id} {description}")
         self.alive = False
         self.world.members.remove(self)
         clients = self.world.daemons[self.node].clients
@@ -174,7 +217,7 @@ class Member:
             clients.remove(self)
 
     def freeze(self, seconds: float) -> None:
-        self.world.note(f"{self.id} is frozen for {seconds:.1f} s")
+        self.world.log_event(f"{self.id} is frozen for {seconds:.1f} s")
         self.frozen = True
         self.world.after(seconds, self._thaw)
 
@@ -182,11 +225,15 @@ class Member:
         self.frozen = False
         if not self.alive:
             return
-        self.world.note(f"{self.id} thaws")
-        steps = [self._look, lambda: self._read(self._from_cpg), lambda: self._read(self._from_quorum)]
-        if self.ended_meanwhile:
-            steps.append(functools.partial(self.work_ended, self.ended_meanwhile))
-            self.ended_meanwhile = None
+        self.world.log_event(f"{self.id} thaws")
+        steps = [
+            self._poll,
+            lambda: self._dispatch(self._cpg_events),
+            lambda: self._dispatch(self._quorum_events),
+        ]
+        if self.unreported_exit:
+            steps.append(functools.partial(self.on_work_exit, self.unreported_exit))
+            self.unreported_exit = None
         self.world.random.shuffle(steps)
         for step in steps:
             step()
@@ -198,8 +245,8 @@ class World(Corosync):
     def __init__(self, seed: int, nodes: int, *, device: int = 0) -> None:
         super().__init__(seed, nodes, device=device)
         self.nodelist = {f"nodelist.node.{node}.nodeid": node + 1 for node in range(nodes)}
-        self.terms = TERMS[device > 0]
-        self.longest = self.terms.quiet_period
+        self.terms = TERMS_WITH_DEVICE if device else TERMS
+        self.longest_quiet_period = self.terms.quiet_period
         """The longest quiet period so far. We tell new members about it, because a real newcomer couldn't
         know it, and docs/operations/run.md lists that case as unsupported."""
         self.members: list[Member] = []
@@ -209,20 +256,20 @@ class World(Corosync):
         self.healed = False
         self.stops_immediately = False
         """Whether commands always exit promptly after SIGTERM."""
-        self._names = 0
+        self._member_count = 0
 
     def unless_healed(self, function: Callable[..., None], *args: Any) -> None:
         """Inject a scheduled fault, unless the final repair has already happened."""
         if not self.healed:
             function(*args)
 
-    def reload(self, lease: float, but: Member | None = None) -> None:
-        """Change the lease time, and let every member except `but` read the new value."""
-        self.note(f"a lease lasts {lease:g} s")
+    def reload(self, lease: float, unaware: Member | None = None) -> None:
+        """Change the lease time, and let every member except `unaware` read the new value."""
+        self.log_event(f"a lease lasts {lease:g} s")
         self.terms = dataclasses.replace(self.terms, lease=lease)
-        self.longest = max(self.longest, self.terms.quiet_period)
+        self.longest_quiet_period = max(self.longest_quiet_period, self.terms.quiet_period)
         for member in self.members:
-            if member is not but:
+            if member is not unaware:
                 member.contender.terms = self.terms
 
     def thaw(self, node: int) -> None:
@@ -232,95 +279,107 @@ class World(Corosync):
             if member.node == node:
                 member.contender.terms = self.terms
 
-    def member_if_none(self, node: int) -> None:
+    def ensure_member(self, node: int) -> None:
         if not any(member.node == node for member in self.members):
-            self.member(node)
+            self.start_member(node)
 
-    def member(self, node: int) -> Member:
+    def start_member(self, node: int) -> Member:
         """Start `run` on a node."""
-        self._names += 1
-        member = Member(self, node, f"{'abcdef'[node]}{self._names}")
+        self._member_count += 1
+        member = Member(self, node, f"{'abcdef'[node]}{self._member_count}")
         self.members.append(member)
-        self.note(f"{member.id} starts on {node}")
+        self.log_event(f"{member.id} starts on {node}")
         return member
 
-    def begin(self, member: Member, until: float) -> Work:
-        work = Work(member, until)
-        self.note(f"WORK starts by {member.id}, until {until:.2f}")
+    def start_work(self, member: Member, deadline: float) -> Work:
+        """Start the command, and record a violation if it is already running elsewhere."""
+        work = Work(member, deadline)
+        self.log_event(f"WORK starts by {member.id}, until {deadline:.2f}")
         if self.works:
-            others = ", ".join(f"{w.member.id}{' (ending)' if w.ends else ''}" for w in self.works)
+            others = ", ".join(other.describe() for other in self.works)
             self.violation = f"the command runs concurrently on {member.id} and {others}"
-            self.note(f"*** {self.violation}")
+            self.log_event(f"*** {self.violation}")
         self.works.append(work)
-        self.after(until - self.now, self._guard, work)
+        self.after(deadline - self.now, self._enforce_deadline, work)
         return work
 
-    def change(self, work: Work, until: float) -> None:
+    def move_deadline(self, work: Work, deadline: float) -> None:
         """Move the supervisor's deadline."""
-        earlier, work.until = until < work.until, until
-        if earlier:
-            self.after(until - self.now, self._guard, work)
+        is_earlier = deadline < work.deadline
+        work.deadline = deadline
+        if is_earlier:
+            self.after(deadline - self.now, self._enforce_deadline, work)
 
-    def _guard(self, work: Work) -> None:
-        if not work.ends:
-            if self.now < work.until:
-                self.after(work.until - self.now, self._guard, work)
+    def _enforce_deadline(self, work: Work) -> None:
+        if not work.is_stopping:
+            if self.now < work.deadline:
+                self.after(work.deadline - self.now, self._enforce_deadline, work)
             else:
-                self.end(work, "its time is over")
+                self.stop_work(work, "its deadline has passed")
 
-    def end(self, work: Work, why: str, *, by_run: bool = False) -> None:
+    def stop_work(self, work: Work, reason: str, *, by_run: bool = False) -> None:
         """Send SIGTERM to the command. It may take until just after the stop timeout to exit."""
-        if not work.ends:
-            work.ends, work.told_by_run = True, by_run
-            self.note(f"WORK by {work.member.id} is told to end: {why}")
-            late = STOP_WITHIN + self.random.random() * 0.3
-            seconds = self.random.choice((0.02, STOP_WITHIN / 2, late, late, late))
-            self.after(0.02 if self.stops_immediately else seconds, self._ended, work)
+        if not work.is_stopping:
+            work.is_stopping = True
+            work.stopped_by_run = by_run
+            self.log_event(f"WORK by {work.member.id} receives SIGTERM: {reason}")
+            late = STOP_WITHIN + self.random.random() * MAX_KILL_DELAY
+            seconds = self.random.choice((PROMPT_EXIT, STOP_WITHIN / 2, late, late, late))
+            if self.stops_immediately:
+                seconds = PROMPT_EXIT
+            self.after(seconds, self._on_work_exit, work)
 
-    def _ended(self, work: Work) -> None:
+    def _on_work_exit(self, work: Work) -> None:
         self.works.remove(work)
-        self.note(f"WORK by {work.member.id} has ended")
-        work.member.work_ended(work)
+        self.log_event(f"WORK by {work.member.id} has ended")
+        work.member.on_work_exit(work)
 
-    def say_stopped(self, member: Member, times: int = 4) -> None:
+    def send_stopped(self, member: Member, times: int = STOPPED_REPEATS) -> None:
         """Have the supervisor send STOPPED on behalf of a dead or frozen `run` process."""
         if times:
             message = Message(MessageKind.STOPPED, member.id, None, self.now, self.terms)
             self.request(member.node, message)
-            self.after(HEARTBEAT, self.say_stopped, member, times - 1)
+            self.after(HEARTBEAT, self.send_stopped, member, times - 1)
 
     def holder(self) -> Member | None:
         """Return the member whose command is running and hasn't been told to stop."""
-        return next((work.member for work in self.works if not work.ends), None)
+        return next((work.member for work in self.works if not work.is_stopping), None)
 
 
-# --- situations that would break a simpler protocol ---
+# --- scenarios that would break a simpler protocol ---
+#
+# Their times are in seconds. A failover takes about 7.5 s, and the lease and the stop timeout 10 s each. With
+# a quorum device, the lease takes 25 s.
 
 
 class ScenarioContext:
     """The context for a scenario: the lock holder, the other nodes in random order, and timing helpers."""
 
     def __init__(self, world: World, holder: Member) -> None:
-        self.world, self.holder, self.node = world, holder, holder.node
+        self.world = world
+        self.holder = holder
+        self.node = holder.node
         self.random = world.random
         self.others = [node for node in range(len(world.daemons)) if node != holder.node]
         self.random.shuffle(self.others)
 
-    def about(self, seconds: float) -> float:
+    def jittered(self, seconds: float) -> float:
+        """Return `seconds`, give or take 20%."""
         return seconds * self.random.uniform(0.8, 1.2)
 
     def later(self, seconds: float, function: Callable[..., None], *args: Any) -> None:
-        self.world.after(self.about(seconds), self.world.unless_healed, function, *args)
+        """Call `function` after roughly `seconds`, unless the final repair comes first."""
+        self.world.after(self.jittered(seconds), self.world.unless_healed, function, *args)
 
     def isolate(self, node: int) -> None:
-        self.world.connect({node}, set(range(len(self.world.daemons))) - {node})
+        self.world.partition({node}, set(range(len(self.world.daemons))) - {node})
 
-    def watch(self, seconds: float, condition: Callable[[], bool], then: Callable[[], None]) -> None:
-        """Call `then` as soon as `condition` is true. Give up after `seconds`."""
+    def when(self, seconds: float, condition: Callable[[], bool], action: Callable[[], None]) -> None:
+        """Call `action` as soon as `condition` is true. Give up after `seconds`."""
         if condition():
-            then()
+            action()
         elif seconds > 0:
-            self.world.after(0.02, self.watch, seconds - 0.02, condition, then)
+            self.world.after(CONDITION_INTERVAL, self.when, seconds - CONDITION_INTERVAL, condition, action)
 
 
 def frozen_corosync(context: ScenarioContext) -> None:
@@ -331,29 +390,30 @@ def frozen_corosync(context: ScenarioContext) -> None:
 
 def thawed_for_a_moment(context: ScenarioContext) -> None:
     """A node freezes and is dropped from the ring. It thaws, sends with a stale token, and then dies."""
+    thaw_after = 8.5  # The others have formed a new ring by then.
     context.world.freeze(context.node)
     context.world.kill(context.others[0])
-    context.world.after(0.1, context.world.start, context.others[0])
-    context.world.after(8.5, context.world.thaw, context.node)
-    context.world.after(8.7, context.world.kill, context.node)
+    context.world.after(QUICK_RESTART, context.world.start, context.others[0])
+    context.world.after(thaw_after, context.world.thaw, context.node)
+    context.world.after(thaw_after + 0.2, context.world.kill, context.node)
 
 
 def messages_from_the_past(context: ScenarioContext) -> None:
     """The holder's messages get stuck in a broken ring, and are delivered after another node takes over."""
 
-    def come_back() -> None:
+    def reconnect() -> None:
         context.world.heal()
         context.world.thaw(context.node)
 
     context.isolate(context.node)
     context.later(3, context.world.freeze, context.node)
-    context.later(40, come_back)
+    context.later(40, reconnect)
 
 
 def restarted_corosync(context: ScenarioContext) -> None:
     """corosync is killed on the holder's node, and restarts immediately."""
     context.world.kill(context.node)
-    context.world.after(0.1, context.world.start, context.node)
+    context.world.after(QUICK_RESTART, context.world.start, context.node)
 
 
 def killed_run(context: ScenarioContext) -> None:
@@ -367,7 +427,7 @@ def first_run_elsewhere(context: ScenarioContext) -> None:
         if member is not context.holder:
             member.kill()
     context.isolate(context.node)
-    context.later(8, context.world.member, context.others[0])
+    context.later(8, context.world.start_member, context.others[0])
 
 
 def healed_soon(context: ScenarioContext) -> None:
@@ -382,10 +442,10 @@ def healed_late(context: ScenarioContext) -> None:
     context.later(40, context.world.heal)
 
 
-def two_deaf_nodes(context: ScenarioContext) -> None:
+def broken_link(context: ScenarioContext) -> None:
     """Two nodes cannot reach each other, but both can reach all the other nodes."""
-    context.world.deafen(context.node, context.others[:1])
-    context.world.deafen(context.others[0], [context.node])
+    context.world.drop_packets(context.node, context.others[:1])
+    context.world.drop_packets(context.others[0], [context.node])
     context.later(60, context.world.heal)
 
 
@@ -397,49 +457,59 @@ def waiter_changes_sides(context: ScenarioContext) -> None:
 
 def frozen_run(context: ScenarioContext) -> None:
     """`run` is frozen, and thaws after another member has taken the lock."""
-    context.holder.freeze(context.about(60))
+    context.holder.freeze(context.jittered(60))
 
 
 def frozen_run_isolated(context: ScenarioContext) -> None:
     """While `run` is frozen, its node is isolated and then reconnected."""
-    context.holder.freeze(context.about(25))
+    context.holder.freeze(context.jittered(25))
     context.later(3, context.isolate, context.node)
     context.later(15, context.world.heal)
 
 
 def unheard_claim(context: ScenarioContext) -> None:
     """The next holder's multicasts are lost, so no other node sees its claim. It is then isolated."""
-    world, before = context.world, context.holder
-    mute = context.others[0]
-    context.holder.finish()
-    world.note(f"multicasts of {mute} are lost")
-    world.mute[mute] = True
-    context.watch(
+    world = context.world
+    old_holder = context.holder
+    muted = context.others[0]
+    context.holder.shut_down()
+    world.log_event(f"multicasts of {muted} are lost")
+    world.set_muted(muted, True)
+    context.when(
         30,
-        lambda: world.holder() not in (None, before),
+        lambda: world.holder() not in (None, old_holder),
         lambda: context.isolate(world.works[0].member.node),
     )
 
 
 def unheard_claim_after_waiting(context: ScenarioContext) -> None:
     """Like `unheard_claim`, but the claim follows a quiet period instead of a clean release."""
-    world, before = context.world, context.holder
-    mute = context.others[0]
+    world = context.world
+    old_holder = context.holder
+    muted = context.others[0]
     context.holder.kill()
-    world.after(world.terms.quiet_period - 0.5, world.unless_healed, world.mute.__setitem__, mute, True)
-    context.watch(
+    # `heal` replaces this list, so any repair of the network in the meantime cancels the fault.
+    is_muted = world.is_muted
+
+    def drop_multicasts() -> None:
+        is_muted[muted] = True
+
+    world.after(world.terms.quiet_period - 0.5, world.unless_healed, drop_multicasts)
+    context.when(
         world.terms.quiet_period + 15,
-        lambda: world.holder() not in (None, before),
+        lambda: world.holder() not in (None, old_holder),
         lambda: context.isolate(world.works[0].member.node),
     )
 
 
 def killed_at_its_start(context: ScenarioContext) -> None:
     """The next holder is killed just as it starts the command."""
-    before = context.holder
-    context.holder.finish()
-    context.watch(
-        30, lambda: context.world.holder() not in (None, before), lambda: context.world.works[0].member.kill()
+    old_holder = context.holder
+    context.holder.shut_down()
+    context.when(
+        30,
+        lambda: context.world.holder() not in (None, old_holder),
+        lambda: context.world.works[0].member.kill(),
     )
 
 
@@ -449,7 +519,7 @@ def frozen_after_a_reload(context: ScenarioContext) -> None:
     context.world.reload(2 * lease)
 
     def shorten() -> None:
-        context.world.reload(lease, but=context.holder)
+        context.world.reload(lease, unaware=context.holder)
         context.world.freeze(context.node)
 
     context.later(3, shorten)
@@ -473,13 +543,13 @@ def alone_with_the_device(context: ScenarioContext) -> None:
     for node in context.others:
         world.kill(node)
 
-    def lose_all() -> None:
-        world.device_hears[context.node] = False
+    def lose_network_and_device() -> None:
+        world.reaches_device[context.node] = False
         context.isolate(context.node)
         world.after(0.2, world.unless_healed, world.start, context.others[0])
         context.later(10.5, world.freeze, context.node)
 
-    context.later(30, lose_all)
+    context.later(30, lose_network_and_device)
 
 
 def both_frozen(context: ScenarioContext) -> None:
@@ -490,7 +560,7 @@ def both_frozen(context: ScenarioContext) -> None:
 
     def freeze() -> None:
         world.freeze(context.node)
-        world.connect(*([node] for node in range(len(world.daemons))))
+        world.partition(*([node] for node in range(len(world.daemons))))
         world.after(0.2, world.unless_healed, world.start, context.others[0])
         context.later(60, world.thaw, context.node)
 
@@ -501,7 +571,7 @@ def frozen_in_a_majority(context: ScenarioContext) -> None:
     """The holder's daemon freezes in a ring that doesn't need the device. It thaws alone, with the vote."""
     world = context.world
     world.freeze(context.node)
-    world.device_hears[context.node] = False
+    world.reaches_device[context.node] = False
     context.isolate(context.node)
     context.later(context.random.choice((3, 12, 20, 60)), world.thaw, context.node)
 
@@ -509,7 +579,7 @@ def frozen_in_a_majority(context: ScenarioContext) -> None:
 def started_while_frozen(context: ScenarioContext) -> None:
     """Like `both_frozen`, but a new `run` process also starts on the node whose daemon is frozen."""
     both_frozen(context)
-    context.later(45, context.world.member, context.node)
+    context.later(45, context.world.start_member, context.node)
 
 
 def cold_start(context: ScenarioContext) -> None:
@@ -518,15 +588,16 @@ def cold_start(context: ScenarioContext) -> None:
     nodes = [context.node, *context.others]
     for node in nodes:
         world.kill(node)
-        world.member_if_none(node)
+        world.ensure_member(node)
     size = context.random.randint(1, len(nodes) // 2)
-    minority, rest = nodes[:size], nodes[size:]
-    world.connect(minority, rest)
+    minority = nodes[:size]
+    rest = nodes[size:]
+    world.partition(minority, rest)
     world.device_prefers_large = False
     for node in minority:
         context.later(1, world.start, node)
     for node in rest:
-        world.device_hears[node] = False
+        world.reaches_device[node] = False
         context.later(20, world.start, node)
 
 
@@ -539,7 +610,7 @@ SCENARIOS: Final = (
     first_run_elsewhere,
     healed_soon,
     healed_late,
-    two_deaf_nodes,
+    broken_link,
     waiter_changes_sides,
     frozen_run,
     frozen_run_isolated,
@@ -555,80 +626,139 @@ SCENARIOS: Final = (
     cold_start,
 )
 WITH_DEVICE: Final = (alone_with_the_device, both_frozen, frozen_in_a_majority, started_while_frozen)
-"""The situations that need two nodes and a quorum device."""
-SPLITTING_VOTES: Final = ((3, 1), (4, 2), (5, 1), (5, 2), (5, 3))
-"""The numbers of nodes and device votes that let two partitions be quorate after a cold start."""
+"""The scenarios that need two nodes and a quorum device."""
 
 
-def _split(world: World) -> None:
-    nodes = range(len(world.daemons))
-    side = {*world.random.sample(nodes, world.random.randint(1, len(nodes) - 1))}
-    world.connect(side, {*nodes} - side)
+class ClusterShape(NamedTuple):
+    """The size of a cluster, and the votes of its quorum device."""
+
+    nodes: int
+    device_votes: int = 0
 
 
-def _power_failure(world: World, seconds: float) -> None:
-    """Restart all nodes in random order within `seconds`, while the network is partitioned."""
-    _split(world)
-    for node in range(len(world.daemons)):
-        world.kill(node)
-        world.after(world.random.random() * seconds, world.unless_healed, world.start, node)
+COMMON_SHAPES: Final = (
+    ClusterShape(3),
+    ClusterShape(3),
+    ClusterShape(3),
+    ClusterShape(4),
+    ClusterShape(5),
+    ClusterShape(2, device_votes=1),
+    ClusterShape(4, device_votes=1),
+)
+COLD_START_SHAPES: Final = (
+    # In these clusters, two partitions can be quorate after a cold start.
+    ClusterShape(3, device_votes=1),
+    ClusterShape(4, device_votes=2),
+    ClusterShape(5, device_votes=1),
+    ClusterShape(5, device_votes=2),
+    ClusterShape(5, device_votes=3),
+    # In these, the device has one vote less than all the nodes together.
+    ClusterShape(3, device_votes=2),
+    ClusterShape(4, device_votes=3),
+)
 
 
-def _fault(world: World) -> None:
-    """Inject a random fault. The holder's node is the most likely target."""
-    chance = world.random
-    nodes = range(len(world.daemons))
-    holder = world.holder()
-    node = holder.node if holder is not None and chance.random() < 0.6 else chance.choice(nodes)
-    here = [member for member in world.members if member.node == node]
-    seconds = chance.choice((0.3, 1, 3, 5, 9, 12, 20, 30)) * chance.uniform(0.7, 1.3)
-    soon = 0.1 if chance.random() < 0.5 else seconds
-    others = [other for other in nodes if other != node]
+# --- random faults ---
 
-    def freeze_corosync() -> None:
-        world.freeze(node)
-        world.after(seconds, world.thaw, node)
 
-    def restart_corosync() -> None:
-        world.kill(node)
-        world.after(soon, world.unless_healed, world.start, node)
+class RandomFault:
+    """Chooses a target and a duration for one random fault. The holder's node is the most likely target."""
 
-    def restart_run() -> None:
-        if here:
-            chance.choice(here).kill()
-        world.after(soon, world.member_if_none, node)
+    def __init__(self, world: World) -> None:
+        self.world = world
+        self.rng = world.random
+        nodes = range(len(world.daemons))
+        holder = world.holder()
+        if holder is not None and self.rng.random() < 0.6:
+            self.node = holder.node
+        else:
+            self.node = self.rng.choice(nodes)
+        self.others = [other for other in nodes if other != self.node]
+        self.local_members = [member for member in world.members if member.node == self.node]
+        self.seconds = self.rng.choice((0.3, 1, 3, 5, 9, 12, 20, 30)) * self.rng.uniform(0.7, 1.3)
+        self.restart_delay = QUICK_RESTART if self.rng.random() < 0.5 else self.seconds
 
-    def finish_run() -> None:
-        if here:
-            chance.choice(here).finish()
-        world.after(seconds, world.member_if_none, node)
+    def inject(self) -> None:
+        """Choose the kind of fault, and inject it."""
+        weights: dict[Callable[[], None], int] = {
+            self.split: 16,
+            self.isolate: 6,
+            self.world.heal: 10,
+            self.drop_packets_to_one: 5,
+            self.drop_packets_to_all: 5,
+            self.freeze_corosync: 10,
+            self.restart_corosync: 9,
+            self.restart_run: 8,
+            self.freeze_run: 8,
+            self.shut_down_run: 8,
+            self.drop_multicasts: 5,
+            self.add_run: 3,
+        }
+        if self.world.device:
+            weights[self.toggle_device_link] = 6
+            weights[self.power_failure] = 6
+        [fault] = self.rng.choices(list(weights), list(weights.values()))
+        fault()
 
-    def mute() -> None:
-        world.note(f"multicasts of {node} are lost for a while")
-        world.mute[node] = True
-        world.after(chance.choice((0.5, 2)), lambda: world.mute.__setitem__(node, False))
+    def split(self) -> None:
+        nodes = range(len(self.world.daemons))
+        side = set(self.rng.sample(nodes, self.rng.randint(1, len(nodes) - 1)))
+        self.world.partition(side, set(nodes) - side)
 
-    def lose_device() -> None:
-        world.note(f"{node} and the device: {'cut' if world.device_hears[node] else 'connected'}")
-        world.device_hears[node] = not world.device_hears[node]
+    def isolate(self) -> None:
+        self.world.partition([self.node], self.others)
 
-    faults: list[tuple[Callable[[], None], int]] = [
-        (lambda: _split(world), 16),
-        (lambda: world.connect({node}, {*others}), 6),
-        (world.heal, 10),
-        (lambda: world.deafen(node, [chance.choice(others)]), 5),
-        (lambda: world.deafen(node, others), 5),
-        (freeze_corosync, 10),
-        (restart_corosync, 9),
-        (restart_run, 8),
-        (lambda: here[0].freeze(seconds) if here and not here[0].frozen else None, 8),
-        (finish_run, 8),
-        (mute, 5),
-        (lambda: world.member(node) if len(here) < 2 else None, 3),
-        (lose_device, 6 if world.device else 0),
-        (lambda: _power_failure(world, seconds), 6 if world.device else 0),
-    ]
-    chance.choices([fault for fault, _ in faults], [weight for _, weight in faults])[0]()
+    def drop_packets_to_one(self) -> None:
+        self.world.drop_packets(self.node, [self.rng.choice(self.others)])
+
+    def drop_packets_to_all(self) -> None:
+        self.world.drop_packets(self.node, self.others)
+
+    def freeze_corosync(self) -> None:
+        self.world.freeze(self.node)
+        self.world.after(self.seconds, self.world.thaw, self.node)
+
+    def restart_corosync(self) -> None:
+        self.world.kill(self.node)
+        self.world.after(self.restart_delay, self.world.unless_healed, self.world.start, self.node)
+
+    def restart_run(self) -> None:
+        if self.local_members:
+            self.rng.choice(self.local_members).kill()
+        self.world.after(self.restart_delay, self.world.ensure_member, self.node)
+
+    def freeze_run(self) -> None:
+        if self.local_members and not self.local_members[0].frozen:
+            self.local_members[0].freeze(self.seconds)
+
+    def shut_down_run(self) -> None:
+        if self.local_members:
+            self.rng.choice(self.local_members).shut_down()
+        self.world.after(self.seconds, self.world.ensure_member, self.node)
+
+    def drop_multicasts(self) -> None:
+        self.world.log_event(f"multicasts of {self.node} are lost for a while")
+        self.world.set_muted(self.node, True)
+        self.world.after(self.rng.choice((0.5, 2)), self.world.set_muted, self.node, False)
+
+    def add_run(self) -> None:
+        if len(self.local_members) < 2:
+            self.world.start_member(self.node)
+
+    def toggle_device_link(self) -> None:
+        was_connected = self.world.reaches_device[self.node]
+        self.world.log_event(
+            f"{self.node} and the device: {'disconnected' if was_connected else 'connected'}"
+        )
+        self.world.reaches_device[self.node] = not was_connected
+
+    def power_failure(self) -> None:
+        """Restart all nodes in random order, while the network is partitioned."""
+        self.split()
+        for node in range(len(self.world.daemons)):
+            self.world.kill(node)
+            delay = self.rng.random() * self.seconds
+            self.world.after(delay, self.world.unless_healed, self.world.start, node)
 
 
 # --- histories ---
@@ -644,67 +774,82 @@ class Outcome:
     trace: list[str]
 
 
-def _choose_world(
-    seed: int, chance: random.Random, scenario: Callable[[ScenarioContext], None] | None
-) -> World:
-    nodes, device = chance.choice(((3, 0), (3, 0), (3, 0), (4, 0), (5, 0), (2, 1), (4, 1)))
+def _choose_world(seed: int, rng: random.Random, scenario: Callable[[ScenarioContext], None] | None) -> World:
+    shape = rng.choice(COMMON_SHAPES)
     if scenario in WITH_DEVICE:
-        nodes, device = 2, 1
-    elif scenario is cold_start or (scenario is None and chance.random() < 0.3):
-        nodes, device = chance.choice((*SPLITTING_VOTES, (3, 2), (4, 3)))
-    world = World(seed, nodes, device=device)
+        shape = ClusterShape(2, device_votes=1)
+    elif scenario is cold_start or (scenario is None and rng.random() < 0.3):
+        shape = rng.choice(COLD_START_SHAPES)
+    world = World(seed, shape.nodes, device=shape.device_votes)
     if seed % 4 == 1:
-        world.old_nodes = set(range(0, nodes, 2))
-    if scenario is None and device:
-        world.device_prefers_large = chance.random() < 0.5
+        # In a quarter of the histories, every other node still runs version 0.1.
+        world.old_nodes = set(range(0, shape.nodes, 2))
+    if scenario is None and shape.device_votes:
+        world.device_prefers_large = rng.random() < 0.5
     return world
 
 
 def history(seed: int, scenario: Callable[[ScenarioContext], None] | None = None) -> Outcome:
     """Simulate one history. If `scenario` is not given, the seed chooses one."""
-    chance = random.Random(seed)
-    only = scenario is not None
-    if scenario is None and chance.random() < 0.5:
-        scenario = chance.choice(SCENARIOS)
-    world = _choose_world(seed, chance, scenario)
+    rng = random.Random(seed)
+    is_scenario_given = scenario is not None
+    if scenario is None and rng.random() < 0.5:
+        scenario = rng.choice(SCENARIOS)
+    world = _choose_world(seed, rng, scenario)
+    _start_cluster(world, rng)
 
-    for node in range(len(world.daemons)):
-        world.after(chance.random() / 2, world.start, node)
-        if node == 0 or chance.random() < 0.8:
-            world.after(1 + chance.random() * 3, world.member, node)
-    world.run(world.terms.quiet_period + 14)
     holder = world.holder()
     if scenario is not None and holder is not None:
-        world.note(f"--- {scenario.__name__}")
+        world.log_event(f"--- {scenario.__name__}")
         scenario(ScenarioContext(world, holder))
-        world.run(chance.random() * 40)
-    if not only or chance.random() < 0.5:
-        for _ in range(chance.randint(0 if scenario else 2, 9)):
-            _fault(world)
-            world.run(chance.choice((0.2, 1, 3, 8, 15)) * chance.random() * 2)
-    world.run(45 + world.terms.quiet_period * (scenario in (*WITH_DEVICE, cold_start)))
-    _heal_all(world, chance)
-    world.run(world.terms.quiet_period + 5)
-    patience = 2 * world.terms.quiet_period
-    while world.violation is None and world.holder() is None:
-        if patience < 0:
-            world.violation = "no member runs the command, although the cluster is healthy"
-        world.run(5)
-        patience -= 5
+        world.run(rng.random() * 40)
+    if not is_scenario_given or rng.random() < 0.5:
+        min_faults = 0 if scenario else 2
+        for _ in range(rng.randint(min_faults, 9)):
+            RandomFault(world).inject()
+            world.run(rng.choice((0.2, 1, 3, 8, 15)) * rng.random() * 2)
+
+    duration: float = FAULT_DURATION
+    if scenario in WITH_DEVICE or scenario is cold_start:
+        duration += world.terms.quiet_period
+    world.run(duration)
+
+    _heal_all(world, rng)
+    _check_recovery(world)
     return Outcome(seed, scenario.__name__ if scenario else "faults", world.violation, world.trace)
 
 
-def _heal_all(world: World, chance: random.Random) -> None:
+def _start_cluster(world: World, rng: random.Random) -> None:
+    """Start corosync on all nodes and `run` on most of them, and wait until a member can have the lock."""
+    for node in range(len(world.daemons)):
+        world.after(rng.random() / 2, world.start, node)
+        if node == 0 or rng.random() < 0.8:
+            world.after(1 + rng.random() * 3, world.start_member, node)
+    world.run(world.terms.quiet_period + STARTUP_TIME)
+
+
+def _check_recovery(world: World) -> None:
+    """Record a violation unless a member runs the command within about three quiet periods."""
+    world.run(world.terms.quiet_period + RECOVERY_INTERVAL)
+    remaining = 2 * world.terms.quiet_period
+    while world.violation is None and world.holder() is None:
+        if remaining < 0:
+            world.violation = "no member runs the command, although the cluster is healthy"
+        world.run(RECOVERY_INTERVAL)
+        remaining -= RECOVERY_INTERVAL
+
+
+def _heal_all(world: World, rng: random.Random) -> None:
     """Repair all faults. One `run` process may be left hanging forever, which must not block the others."""
     world.heal()
     world.healed = True
     for node in range(len(world.daemons)):
         world.thaw(node)
         world.start(node)
-    living = [member for member in world.members if not member.leaves]
+    living = [member for member in world.members if not member.is_exiting]
     if not living:
-        world.member(0)
-    elif len(living) > 1 and chance.random() < 0.4:
-        member = chance.choice(living)
+        world.start_member(0)
+    elif len(living) > 1 and rng.random() < 0.4:
+        member = rng.choice(living)
         if not member.frozen:
-            member.freeze(1e9)
+            member.freeze(FOREVER)

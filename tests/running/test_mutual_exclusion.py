@@ -61,10 +61,10 @@ def test_one_node_holds_lock_after_split_brain(nodes: int, stops_immediately: bo
             world.stops_immediately = stops_immediately
             for node in range(nodes):
                 world.start(node)
-                world.member(node)
+                world.start_member(node)
             _advance(world, 40)
             assert len(world.works) == 1
-            world.connect({0}, {*range(1, nodes)})
+            world.partition({0}, {*range(1, nodes)})
             _advance(world, 60)
             works = [*world.works]
             assert len(works) == 2
@@ -126,7 +126,7 @@ def test_shorter_token_timeout_speeds_up_lock_takeover() -> None:
     lease = world.terms.lease
     for node in range(3):
         world.start(node)
-        world.member(node)
+        world.start_member(node)
     _advance(world, 40)
     world.reload(10 * lease)
     _advance(world, 10)
