@@ -32,16 +32,40 @@ from votequorum_ipc.ipc.transport import FLOW_CONTROL_PAUSED, FLOW_CONTROL_TRY_A
 
 KEY = "order.counter"
 
+NUMBER_SIZE = 8
+"""The size of the number at the start of each message, in bytes."""
+
+FRAGMENTED_SIZE = WHOLE + 1
+"""The size of the smallest message that is sent in fragments."""
+
+FLOW_CONTROL_OFF = 0
+
 with_tasks = all_backends(without={"blocking": TASKS})
 
 
-class FlowControl:
-    """Replaces the flow control level that a connection sees."""
+def transport_of(cpg):
+    """Return the transport of an async or blocking handle, so that a test can replace its methods."""
+    return connection_of(cpg)._transport
 
-    def __init__(self, connection, level=FLOW_CONTROL_PAUSED):
+
+def connection_of(handle):
+    if isinstance(handle, blocking.Cpg | blocking.Cmap):
+        handle = handle._handle
+    return handle.connection
+
+
+def waiting_threads(handle):
+    """Return the number of threads that are blocked in a call on a blocking handle."""
+    return len(handle._lock.sleepers)
+
+
+class FlowControl:
+    """Replaces the flow control level that a handle sees."""
+
+    def __init__(self, cpg, level=FLOW_CONTROL_PAUSED):
         self.level = level
         self.reads = 0
-        connection._transport.flow_control = self.read
+        transport_of(cpg).flow_control = self.read
 
     def read(self):
         self.reads += 1
@@ -73,15 +97,17 @@ async def received_numbers(cpg, count):
     while len(numbers) < count:
         event = await cpg.next_event()
         if isinstance(event, CpgMessage):
-            numbers.append(int(event.message[:8]))
+            numbers.append(int(event.message[:NUMBER_SIZE]))
     return numbers
 
 
-def numbered(number, size=8):
-    return b"%-8d" % number + bytes(size - 8)
+def numbered(number, size=NUMBER_SIZE):
+    """Return a message of `size` bytes that starts with `number`."""
+    return str(number).encode().ljust(NUMBER_SIZE) + bytes(size - NUMBER_SIZE)
 
 
 async def check_order(cpg, sizes, turns=lambda: 0):
+    """Multicast a message of each size from its own task, and check that they arrive in order."""
     calls = [partial(cpg.mcast, numbered(number, size)) for number, size in enumerate(sizes)]
 
     async def receive():
@@ -118,26 +144,29 @@ async def test_refused_mcasts_stay_in_order(any_daemon, level):
     """A new call can begin between a refusal and the moment at which the refused task resumes."""
     rng = random.Random(0)
     async with member() as cpg:
-        transport = cpg.connection._transport
+        transport = transport_of(cpg)
         flow_control = transport.flow_control
         transport.flow_control = lambda: level if rng.random() < 0.1 else flow_control()
-        await check_order(cpg, [8] * 300, turns=lambda: rng.randrange(3))
+        await check_order(cpg, [NUMBER_SIZE] * 300, turns=lambda: rng.randrange(3))
 
 
 @with_tasks
 async def test_fragmented_mcasts_stay_in_order(any_daemon):
     async with member() as cpg:
-        await check_order(cpg, [8, WHOLE + 1, 8, WHOLE + 1, WHOLE + 1, 8])
+        await check_order(
+            cpg, [NUMBER_SIZE, FRAGMENTED_SIZE, NUMBER_SIZE, FRAGMENTED_SIZE, FRAGMENTED_SIZE, NUMBER_SIZE]
+        )
 
 
 @with_tasks
 async def test_refused_mcasts_precede_fragments_and_leave(any_shm_daemon):
     """A message that is retried can be queued behind a full ring, and then be refused again."""
     rng = random.Random(0)
-    sizes = [8] * 40 + [WHOLE + 1] + [8] * 40
+    sizes = [NUMBER_SIZE] * 40 + [FRAGMENTED_SIZE] + [NUMBER_SIZE] * 40
     async with member() as cpg:
-        transport = cpg.connection._transport
-        flow_control, send = transport.flow_control, transport.send
+        transport = transport_of(cpg)
+        flow_control = transport.flow_control
+        send = transport.send
         transport.flow_control = lambda: FLOW_CONTROL_PAUSED if rng.random() < 0.3 else flow_control()
         transport.send = lambda messages: send(messages[:1])
         calls = [partial(cpg.mcast, numbered(number, size)) for number, size in enumerate(sizes)]
@@ -154,12 +183,12 @@ async def test_fragments_wait_for_refused_mcast(any_shm_daemon):
 
     async def pause_and_send_fragments():
         levels = iter([FLOW_CONTROL_PAUSED] * 8)
-        transport.flow_control = lambda: next(levels, 0)
-        del transport.send
-        await cpg.mcast(numbered(1, WHOLE + 1))
+        transport.flow_control = lambda: next(levels, FLOW_CONTROL_OFF)
+        del transport.send  # restore the real method
+        await cpg.mcast(numbered(1, FRAGMENTED_SIZE))
 
     async with member() as cpg:
-        transport = cpg.connection._transport
+        transport = transport_of(cpg)
         transport.send = lambda messages: 0  # the ring is full
         await run_in_order(partial(cpg.mcast, numbered(0)), pause_and_send_fragments)
         assert await received_numbers(cpg, 2) == [0, 1]
@@ -171,7 +200,7 @@ async def test_new_members_mcasts_stay_in_order(any_daemon):
     with fail_after(DEADLINE):
         async with Cpg.initialize() as cpg:
             await cpg.join("group")
-            await check_order(cpg, [8, 2000, 8, 300_000, 8])
+            await check_order(cpg, [NUMBER_SIZE, 2000, NUMBER_SIZE, 300_000, NUMBER_SIZE])
 
 
 @with_tasks
@@ -217,14 +246,14 @@ async def test_cancelled_mcast_gives_up_its_turn(any_shm_daemon, cancelled):
             await cpg.mcast(numbered(number))
 
     async with member() as cpg, task_group() as group:
-        flow_control = FlowControl(cpg.connection)
+        flow_control = FlowControl(cpg)
         for number in range(3):
             group.start(send, number)
             await settled()
         scopes[cancelled].cancel()
         await settled()
-        flow_control.level = 0
-        assert await received_numbers(cpg, 2) == [1 - cancelled, 2]
+        flow_control.level = FLOW_CONTROL_OFF
+        assert await received_numbers(cpg, 2) == [number for number in range(3) if number != cancelled]
 
 
 @with_tasks
@@ -235,7 +264,7 @@ async def test_closing_ends_waiting_mcasts(any_shm_daemon):
 
     with fail_after(DEADLINE):
         async with task_group() as group, member() as cpg:
-            FlowControl(cpg.connection)
+            FlowControl(cpg)
             for _ in range(100):
                 group.start(send)
             await settled()
@@ -248,7 +277,7 @@ async def test_leave_waits_for_earlier_mcasts(any_daemon):
             await cpg.mcast(numbered(2))
 
     async with member() as cpg:
-        earlier = [partial(cpg.mcast, numbered(0, WHOLE + 1)), partial(cpg.mcast, numbered(1))]
+        earlier = [partial(cpg.mcast, numbered(0, FRAGMENTED_SIZE)), partial(cpg.mcast, numbered(1))]
         await run_in_order(*earlier, cpg.leave, send_too_late)
         assert await received_numbers(cpg, 2) == [0, 1]
         assert cpg.member in (await cpg.next_event()).left
@@ -260,13 +289,13 @@ async def test_leave_waits_for_queued_mcast(any_shm_daemon):
 
     async def pause_and_leave():
         levels = iter([FLOW_CONTROL_PAUSED] * 4)
-        transport.flow_control = lambda: next(levels, 0)
-        del transport.send
+        transport.flow_control = lambda: next(levels, FLOW_CONTROL_OFF)
+        del transport.send  # restore the real method
         group.start(cpg.local_get)  # A real ring would report that it has space again.
         await cpg.leave()
 
     async with member() as cpg, task_group() as group:
-        transport = cpg.connection._transport
+        transport = transport_of(cpg)
         transport.send = lambda messages: 0  # the ring is full
         await run_in_order(partial(cpg.mcast, numbered(0)), pause_and_leave)
         assert await received_numbers(cpg, 1) == [0]
@@ -275,14 +304,14 @@ async def test_leave_waits_for_queued_mcast(any_shm_daemon):
 @with_tasks
 async def test_cancelled_leave_refuses_later_mcasts(any_shm_daemon):
     async with member() as cpg, task_group() as group:
-        flow_control = FlowControl(cpg.connection)
-        for message in [numbered(0), numbered(1, WHOLE + 1)]:
+        flow_control = FlowControl(cpg)
+        for message in [numbered(0), numbered(1, FRAGMENTED_SIZE)]:
             group.start(cpg.mcast, message)
             await settled()
         with move_on_after(0.01) as scope:
             await cpg.leave()
         assert scope.cancelled_caught
-        flow_control.level = 0
+        flow_control.level = FLOW_CONTROL_OFF
         with pytest.raises(NotExist):
             await cpg.mcast(numbered(2))
         assert await received_numbers(cpg, 2) == [0, 1]
@@ -300,25 +329,25 @@ def blocking_member(any_shm_daemon):
 
 def test_threads_mcast_in_order(blocking_member):
     cpg = blocking_member
-    flow_control = FlowControl(cpg._handle.connection)
+    flow_control = FlowControl(cpg)
     with ThreadPoolExecutor(8) as pool:
         try:
             pool.submit(cpg.mcast, numbered(0), timeout=DEADLINE)
             eventually(lambda: flow_control.reads)
             for number in range(1, 8):
                 pool.submit(cpg.mcast, numbered(number), timeout=DEADLINE)
-                eventually(lambda waiting=number: len(cpg._lock.sleepers) == waiting)
+                eventually(lambda waiting=number: waiting_threads(cpg) == waiting)
             with pytest.raises(Timeout):
                 cpg.mcast(b"gives up its turn", timeout=0.01)
         finally:
-            flow_control.level = 0
+            flow_control.level = FLOW_CONTROL_OFF
     cpg.mcast(numbered(8), timeout=DEADLINE)
     assert [int(cpg.next_event(timeout=DEADLINE).message) for _ in range(9)] == list(range(9))
 
 
 def test_timed_out_leave_refuses_later_mcasts(blocking_member):
     cpg = blocking_member
-    flow_control = FlowControl(cpg._handle.connection)
+    flow_control = FlowControl(cpg)
     with ThreadPoolExecutor(1) as pool:
         try:
             pool.submit(cpg.mcast, numbered(0), timeout=DEADLINE)
@@ -326,7 +355,7 @@ def test_timed_out_leave_refuses_later_mcasts(blocking_member):
             with pytest.raises(Timeout):
                 cpg.leave(timeout=0.01)
         finally:
-            flow_control.level = 0
+            flow_control.level = FLOW_CONTROL_OFF
     with pytest.raises(NotExist):
         cpg.mcast(numbered(1), timeout=DEADLINE)
     assert cpg.next_event(timeout=DEADLINE).message == numbered(0)
@@ -384,7 +413,7 @@ def test_threads_write_in_order_during_listing(counter, any_daemon):
     with ThreadPoolExecutor(3) as pool, any_daemon.frozen():
         for count, call in enumerate(calls, 1):
             pool.submit(call, timeout=DEADLINE)
-            eventually(lambda waiting=count: len(counter._lock.sleepers) == waiting)
+            eventually(lambda waiting=count: waiting_threads(counter) == waiting)
     assert counter.get(KEY) == 1
 
 
@@ -406,12 +435,14 @@ async def test_reads_follow_writes_during_listing(counter, turns):
             turns=lambda: turns,
         )
     assert results[0][KEY] == 7
-    assert results[1::2] == [7, 8, {KEY: 9}, None, {KEY: "long" * 100}]
+    reads = results[1::2]
+    assert reads == [7, 8, {KEY: 9}, None, {KEY: "long" * 100}]
 
 
 @with_tasks
 async def test_long_values_precede_later_writes(counter):
-    old, new = b"o" * VALUE_MAXLEN, b"n" * VALUE_MAXLEN
+    old = b"o" * VALUE_MAXLEN
+    new = b"n" * VALUE_MAXLEN
     counter.set(KEY, old)
     async with Cmap.initialize() as cmap:
         results = await run_in_order(
@@ -430,7 +461,7 @@ def test_thread_reads_write_during_listing(counter, any_daemon):
     with ThreadPoolExecutor(4) as pool, any_daemon.frozen():
         for call in calls:
             futures.append(pool.submit(call, timeout=DEADLINE))
-            eventually(lambda: len(counter._lock.sleepers) == len(futures))
+            eventually(lambda: waiting_threads(counter) == len(futures))
     assert futures[0].result()[KEY] == 7
     assert futures[2].result() == 8
 
@@ -461,12 +492,13 @@ async def test_unrelated_read_overtakes_listing(counter):
 @pytest.mark.extended
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 def test_interrupted_call_gives_up_its_turn(shm_daemon):
-    for place in itertools.count(1):
+    """A signal interrupts the call at each possible point in turn, until the call completes."""
+    for point in itertools.count(1):
         with blocking.Cmap.initialize() as cmap:
-            with contextlib.suppress(Raised), signal_at(place):
+            with contextlib.suppress(Raised), signal_at(point):
                 cmap.keys("no.such.key")
                 break
-            if not cmap._handle.connection.has_failed:
+            if not connection_of(cmap).has_failed:
                 with pytest.raises(NotExist):
                     cmap.delete("no.such.key", timeout=DEADLINE)
-    assert place > 30
+    assert point > 30, "the call has too few points of interruption"

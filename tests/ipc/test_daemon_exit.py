@@ -19,7 +19,7 @@ from tests.conftest import StartDaemon
 from tests.ipc.programs import in_child
 from tests.support import assert_no_leaks, error_code_of, give_many_votes, wait_for_queued_events
 from votequorum_ipc import CsErrorCode, ExpectedVotesNotification, Library, TrackFlags, Votequorum
-from votequorum_ipc.blocking import Votequorum as Blocking
+from votequorum_ipc.blocking import Votequorum as BlockingVotequorum
 from votequorum_ipc.testing import SimulatedCluster, simulated_cluster, simulated_cluster_in_process
 
 Transport = Literal["shm", "socket"]
@@ -33,7 +33,7 @@ def crash(daemon: Daemon) -> None:
     eventually(lambda: not daemon.alive, otherwise="the daemon crashes")
 
 
-ENDS = {"killed": Daemon.kill, "stopped": Daemon.stop, "crashed": crash}
+EXITS = {"killed": Daemon.kill, "stopped": Daemon.stop, "crashed": crash}
 
 
 @pytest.fixture(params=["shm", "socket"])
@@ -42,29 +42,36 @@ def transport(request: pytest.FixtureRequest) -> Transport:
     return name
 
 
+EVENT_WAITERS = 3
+CALLS_IN_FLIGHT = 50
+TRACK_CONTEXT = 7
+
+
 class Clients:
-    """Three handles: one is waiting for events, one has 50 calls in flight, and one has unread events."""
+    """Three handles: one is waiting for events, one has calls in flight, and one has unread events."""
 
     def __init__(self, idle: Votequorum, calling: Votequorum, tracking: Votequorum) -> None:
-        self.idle, self.calling, self.tracking = idle, calling, tracking
-        self.calls: list[int] = []
-        self.waits: list[int] = []
+        self.idle = idle
+        self.calling = calling
+        self.tracking = tracking
+        self.call_codes: list[int] = []
+        self.waiter_codes: list[int] = []
 
-    async def wait(self, nursery: trio.Nursery) -> None:
-        for _ in range(3):
-            nursery.start_soon(self._note, self.waits, self.idle.next_event)
-        for _ in range(50):
-            nursery.start_soon(self._note, self.calls, self.calling.getinfo)
+    async def start_calls(self, nursery: trio.Nursery) -> None:
+        """Start the event waiters and the calls, and return once they are all blocked."""
+        for _ in range(EVENT_WAITERS):
+            nursery.start_soon(self._record_error_code, self.waiter_codes, self.idle.next_event)
+        for _ in range(CALLS_IN_FLIGHT):
+            nursery.start_soon(self._record_error_code, self.call_codes, self.calling.getinfo)
         await trio.testing.wait_all_tasks_blocked()
 
-    async def _note(self, codes: list[int], call: Callable[[], object]) -> None:
+    async def _record_error_code(self, codes: list[int], call: Callable[[], object]) -> None:
         codes.append(await error_code_of(call()))  # type: ignore[arg-type]
 
-    def told(self) -> bool:
-        return (len(self.waits), len(self.calls)) == (3, 50)
+    def all_calls_finished(self) -> bool:
+        return len(self.waiter_codes) == EVENT_WAITERS and len(self.call_codes) == CALLS_IN_FLIGHT
 
-    async def expect_the_end(self) -> None:
-        """Later calls get the error too."""
+    async def assert_later_calls_fail(self) -> None:
         for handle in (self.idle, self.calling, self.tracking):
             assert await error_code_of(handle.getinfo()) == LIBRARY
             assert await error_code_of(handle.next_event()) == LIBRARY
@@ -74,9 +81,9 @@ class Clients:
             await handle.finalize()
 
 
-@pytest.mark.parametrize("end", ENDS)
+@pytest.mark.parametrize("exit_kind", EXITS)
 async def test_calls_raise_when_daemon_exits(
-    start_daemon: StartDaemon, transport: Transport, end: str
+    start_daemon: StartDaemon, transport: Transport, exit_kind: str
 ) -> None:
     """This covers idle handles, calls in flight and queued events, and checks for leaks."""
     daemon = start_daemon(Config(transport=transport))
@@ -84,21 +91,24 @@ async def test_calls_raise_when_daemon_exits(
     with assert_no_leaks(), daemon.namespace():
         clients = Clients(*[await Votequorum.initialize() for _ in range(3)])
         await give_many_votes(clients.tracking)
-        await clients.tracking.trackstart(7, TrackFlags.CHANGES_ONLY)
+        await clients.tracking.trackstart(TRACK_CONTEXT, TrackFlags.CHANGES_ONLY)
         for votes in (102, 103, 104):
             await clients.tracking.setexpected(votes)
         await wait_for_queued_events(clients.tracking, 3)
         async with trio.open_nursery() as nursery:
             daemon.signal(signal.SIGSTOP)
-            await clients.wait(nursery)
+            await clients.start_calls(nursery)
             # The daemon only shuts down or crashes once it is resumed, so it may still respond first.
-            ENDS[end](daemon)
-            await eventually_async(clients.told)
-        assert clients.waits == [LIBRARY] * 3
-        assert set(clients.calls) <= ({LIBRARY} if end == "killed" else {LIBRARY, int(CsErrorCode.OK)})
+            EXITS[exit_kind](daemon)
+            await eventually_async(clients.all_calls_finished)
+        assert clients.waiter_codes == [LIBRARY] * EVENT_WAITERS
+        allowed_codes = {LIBRARY}
+        if exit_kind != "killed":
+            allowed_codes.add(int(CsErrorCode.OK))
+        assert set(clients.call_codes) <= allowed_codes
         delivered = [await clients.tracking.next_event() for _ in range(3)]
-        assert delivered == [ExpectedVotesNotification(7, votes) for votes in (102, 103, 104)]
-        await clients.expect_the_end()
+        assert delivered == [ExpectedVotesNotification(TRACK_CONTEXT, votes) for votes in (102, 103, 104)]
+        await clients.assert_later_calls_fail()
         await clients.close()
         await eventually_async(lambda: not list(Path("/dev/shm").glob(f"qb-{pid}-{os.getpid()}-*")))
 
@@ -107,11 +117,11 @@ async def test_gc_removes_files_of_dead_daemon(start_daemon: StartDaemon, transp
     """An unclosed handle removes the files when it is garbage collected."""
     daemon = start_daemon(Config(transport=transport))
     with assert_no_leaks(), daemon.namespace():
-        forgotten = [await Votequorum.initialize()]
+        unclosed = [await Votequorum.initialize()]
         daemon.kill()
         assert len(daemon.connections()) == 1
         with pytest.warns(ResourceWarning, match="unclosed"):
-            forgotten.clear()
+            unclosed.clear()
         assert daemon.connections() == []
 
 
@@ -119,13 +129,13 @@ async def test_shm_files_are_removed_if_daemon_is_zombie() -> None:
     """The daemon is a zombie: it is a child of this process, and we haven't reaped it yet."""
     with simulated_cluster_in_process(nodes=1) as cluster:
         async with await Votequorum.initialize(address=cluster.address(1)) as handle:
-            daemon = handle.connection.server_pid
-            os.kill(daemon, signal.SIGKILL)
+            pid = handle.connection.server_pid
+            os.kill(pid, signal.SIGKILL)
             # The daemon's sockets close before it becomes a zombie, and closing only waits 30 ms for that.
-            os.waitid(os.P_PID, daemon, os.WEXITED | os.WNOWAIT)  # noqa: ASYNC222 - no other task is running
+            os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)  # noqa: ASYNC222 - no other task is running
             with pytest.raises(Library):
                 await handle.next_event()
-        assert not list(Path("/dev/shm").glob(f"qb-{daemon}-*"))
+        assert not list(Path("/dev/shm").glob(f"qb-{pid}-*"))
 
 
 async def test_call_to_frozen_daemon_times_out(start_daemon: StartDaemon, transport: Transport) -> None:
@@ -144,12 +154,15 @@ async def test_call_to_frozen_daemon_times_out(start_daemon: StartDaemon, transp
 # --- the simulator ---
 
 
-async def end_simulated(cluster: SimulatedCluster, end: str) -> None:
-    {"killed": cluster.kill, "stopped": cluster.leave}[end](1)
+def stop_simulated_node(cluster: SimulatedCluster, exit_kind: str) -> None:
+    if exit_kind == "killed":
+        cluster.kill(1)
+    else:
+        cluster.leave(1)
 
 
-@pytest.mark.parametrize("end", ["killed", "stopped"])
-async def test_calls_raise_when_simulator_exits(transport: Transport, end: str) -> None:
+@pytest.mark.parametrize("exit_kind", ["killed", "stopped"])
+async def test_calls_raise_when_simulator_exits(transport: Transport, exit_kind: str) -> None:
     with assert_no_leaks():
         async with simulated_cluster(1, transport=transport) as cluster:
             handles = [await cluster.connect(1) for _ in range(3)]
@@ -157,13 +170,13 @@ async def test_calls_raise_when_simulator_exits(transport: Transport, end: str) 
             await clients.tracking.trackstart()
             await wait_for_queued_events(clients.tracking, 2)
             async with trio.open_nursery() as nursery:
-                await clients.wait(nursery)
-                await end_simulated(cluster, end)
-                await eventually_async(clients.told)
-            assert clients.waits == [LIBRARY] * 3
+                await clients.start_calls(nursery)
+                stop_simulated_node(cluster, exit_kind)
+                await eventually_async(clients.all_calls_finished)
+            assert clients.waiter_codes == [LIBRARY] * EVENT_WAITERS
             await clients.tracking.next_event()
             await clients.tracking.next_event()
-            await clients.expect_the_end()
+            await clients.assert_later_calls_fail()
             with pytest.raises(Library, match="nothing is listening"):
                 await cluster.connect(1)
             await clients.close()
@@ -172,12 +185,12 @@ async def test_calls_raise_when_simulator_exits(transport: Transport, end: str) 
 def test_dead_daemon_causes_no_sigpipe(start_daemon: StartDaemon, transport: Transport) -> None:
     daemon = start_daemon(Config(transport=transport))
 
-    def go_on() -> None:
+    def call_after_daemon_exit() -> None:
         signal.signal(signal.SIGPIPE, signal.SIG_DFL)
-        with daemon.namespace(), Blocking.initialize() as handle:
+        with daemon.namespace(), BlockingVotequorum.initialize() as handle:
             handle.getinfo()
             daemon.kill()
             with pytest.raises(Library):
                 handle.getinfo()
 
-    in_child(go_on)
+    in_child(call_after_daemon_exit)

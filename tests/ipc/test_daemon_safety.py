@@ -20,29 +20,58 @@ from votequorum_ipc.ipc import connect, lingering
 from votequorum_ipc.wire import votequorum as wire
 
 ROLLBACK = 77
+"""The number in the request that reverts a cancelled request."""
+
+
+# --- access to the library's private state ---
+
+
+def queued_requests(connection):
+    """Return the number of requests in the connection's shared memory ring."""
+    return connection._transport._request.queued()
+
+
+def has_request_in_flight(connection):
+    return connection._exchange.expects_response()
+
+
+def server_has_read_requests(connection):
+    return connection._transport.server_has_read_requests()
+
+
+def lingering_connections():
+    """Map the resources of each closed connection that awaits a response to its exchange, oldest first."""
+    return lingering._lingering
+
+
+def will_revert_oldest_request(exchange):
+    return exchange._unanswered[0].undo is not None
+
+
+# --- tests ---
 
 
 @all_backends()
 async def test_frozen_daemon_is_sent_only_one_request(shm_daemon):
     """No request is published while an earlier request can still wake the daemon."""
     async with connect("votequorum") as connection:
-        ring = connection._transport._request
         with shm_daemon.frozen():
             for _ in range(3):
                 connection.post(wire.GETINFO.encode(nodeid=99), response_size=512)
-            assert ring.queued() == 1
+            assert queued_requests(connection) == 1
         with move_on_after(DEADLINE):
             response = await connection.request(wire.GETINFO.encode(nodeid=1))
         assert wire.GETINFO_RESPONSE.decode(response).nodeid == 1
 
 
 async def close_with_deferred_request(server):
+    """Close a connection whose request the server has read, but has not responded to."""
     connection = await connect("held", address=server.address)
-    while not connection._exchange.expects_response():  # the timeout may expire before the request is sent
+    while not has_request_in_flight(connection):  # the timeout may expire before the request is sent
         with move_on_after(0.01):
             await connection.request(request(DEFERRED, 1), rollback=lambda _: request(IMMEDIATE, ROLLBACK))
     eventually(lambda: server.service.held)
-    eventually(connection._transport.server_has_read_requests)
+    eventually(lambda: server_has_read_requests(connection))
     await connection.aclose()
     assert "closed" in repr(connection)
 
@@ -58,27 +87,27 @@ async def test_disconnect_is_deferred_until_daemon_responds(transport):
             assert len(server.service.clients) == 2
             server.do(server.service.respond)
         eventually(lambda: not server.service.clients)
-        server.do(list)  # the server has finished closing its side
+        server.do(lambda: None)  # wait until the server has finished closing its side
         assert server.service.received == [(DEFERRED, 1), (IMMEDIATE, 2)]
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 @all_backends()
 async def test_client_exit_reverts_pending_request(transport):
-    def answer_once_exit_waits():
-        eventually(lambda: exchange._unanswered[0].undo)
-        clients.append(len(server.service.clients))
+    def respond_once_exit_waits():
+        eventually(lambda: will_revert_oldest_request(exchange))
+        client_counts.append(len(server.service.clients))
         server.do(server.service.respond)
 
-    clients = []
+    client_counts = []
     with threaded_server(transport) as server:
         await close_with_deferred_request(server)
-        *_, exchange = lingering._lingering.values()
-        thread = threading.Thread(target=answer_once_exit_waits)
+        *_, exchange = lingering_connections().values()
+        thread = threading.Thread(target=respond_once_exit_waits)
         thread.start()
         lingering.finish_at_exit()
         thread.join()
-        assert clients == [1]
+        assert client_counts == [1]
         assert server.service.received == [(DEFERRED, 1), (IMMEDIATE, ROLLBACK)]
 
 
@@ -116,24 +145,25 @@ async def test_interrupt_ends_wait_at_exit(monkeypatch):
 async def test_child_releases_lingering_connection(monkeypatch):
     """Another thread may fork while the exiting process waits for the response."""
 
-    def check():
+    def assert_socket_is_closed():
         assert resources.setup.socket.fileno() == -1
 
     def fork_then_respond(_):
         monkeypatch.undo()
-        in_child(check)
+        in_child(assert_socket_is_closed)
         server.do(server.service.respond)
 
     with threaded_server("shm") as server:
         await close_with_deferred_request(server)
-        *_, resources = lingering._lingering
+        *_, resources = lingering_connections()
         clock = SimpleNamespace(monotonic=time.monotonic, sleep=fork_then_respond)
         monkeypatch.setattr(lingering, "time", clock)
         lingering.finish_at_exit()
 
 
 async def close_with_unread_registration(vq):
-    while not vq.connection._exchange.expects_response():  # the timeout may expire before the request is sent
+    """Close a handle whose request a frozen daemon has not read."""
+    while not has_request_in_flight(vq.connection):  # the timeout may expire before the request is sent
         with move_on_after(0.01):
             await vq.qdevice_register("unread")
     await vq.finalize()
@@ -154,7 +184,7 @@ async def test_socket_lingers_until_daemon_reads_request(socket_daemon):
 
     def is_released():
         lingering.release_finished()
-        return not lingering._lingering
+        return not lingering_connections()
 
     vq = await Votequorum.initialize()
     with socket_daemon.frozen():
