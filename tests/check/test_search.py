@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from functools import cache
 from itertools import combinations_with_replacement, permutations, product
+from typing import NamedTuple
 
 import pytest
 
@@ -56,29 +57,43 @@ CONFIGS: dict[str, tuple[ClusterConfig, DeviceKind | None]] = {
     "lms device": (ClusterConfig.of(3, device=DeviceConfig()), DeviceKind.LMS),
 }
 
-View = frozenset[tuple[tuple[int, ...], tuple[int, ...]]]
-"""The part of a state that an administrator can see: each partition's members and quorate nodes."""
+
+class VisiblePartition(NamedTuple):
+    """The part of a partition's state that an administrator can see."""
+
+    members: tuple[int, ...]
+    quorate: tuple[int, ...]
 
 
-NOTHING = Property("nothing", "no search ends before it has seen everything", lambda _: None)
+View = frozenset[VisiblePartition]
+"""The part of a cluster's state that an administrator can see."""
+
+
+NEVER_VIOLATED = Property("nothing", "never violated", lambda _: None)
+"""A search for this property continues until it has visited every state."""
 
 
 @cache
-def searched(name: str, *, reduce: bool = True) -> Search:
-    search = Search(Successors(HealthyCluster(*CONFIGS[name]), reduce=reduce), [NOTHING], Bounds()).run()
+def complete_search(name: str, *, reduce: bool = True) -> Search:
+    search = Search(
+        Successors(HealthyCluster(*CONFIGS[name]), reduce=reduce), [NEVER_VIOLATED], Bounds()
+    ).run()
     assert search.stopped is Stopped.COMPLETE
     return search
 
 
 def views(search: Search) -> set[View]:
-    return {frozenset((one.members, one.quorate) for one in state.parts) for state in search.states}
+    return {
+        frozenset(VisiblePartition(part.members, part.quorate) for part in state.parts)
+        for state in search.states
+    }
 
 
-def renamed(view: View, names: dict[int, int]) -> View:
-    def to(nodeids: Iterable[int]) -> tuple[int, ...]:
-        return tuple(sorted(names[nodeid] for nodeid in nodeids))
+def renamed(view: View, renaming: dict[int, int]) -> View:
+    def rename(nodeids: Iterable[int]) -> tuple[int, ...]:
+        return tuple(sorted(renaming[nodeid] for nodeid in nodeids))
 
-    return frozenset((to(members), to(quorate)) for members, quorate in view)
+    return frozenset(VisiblePartition(rename(part.members), rename(part.quorate)) for part in view)
 
 
 def renamings(successors: Successors) -> Iterator[dict[int, int]]:
@@ -86,12 +101,12 @@ def renamings(successors: Successors) -> Iterator[dict[int, int]]:
     nodeids = successors.cluster.nodeids
     groups = successors.symmetry.interchangeable_when_down(nodeids)
     for order in permutations(nodeids):
-        names = dict(zip(nodeids, order, strict=True))
-        if all({names[nodeid] for nodeid in group} == set(group) for group in groups):
-            yield names
+        renaming = dict(zip(nodeids, order, strict=True))
+        if all({renaming[nodeid] for nodeid in group} == set(group) for group in groups):
+            yield renaming
 
 
-LONGEST = {
+SLOW_CONFIGS = {
     "last man standing, waiting",
     "last man standing",
     "lms device",
@@ -105,17 +120,19 @@ LONGEST = {
 
 each_config = pytest.mark.parametrize(
     "name",
-    [pytest.param(name, marks=[pytest.mark.thorough] if name in LONGEST else []) for name in CONFIGS],
+    [pytest.param(name, marks=[pytest.mark.thorough] if name in SLOW_CONFIGS else []) for name in CONFIGS],
 )
 
 
 @pytest.mark.extended
 @each_config
 def test_optimized_search_misses_no_states(name: str) -> None:
-    search, plain = searched(name), searched(name, reduce=False)
-    names = list(renamings(search.successors))
-    assert {renamed(view, way) for view in views(search) for way in names} == views(plain)
-    assert search.seen <= plain.seen
+    search = complete_search(name)
+    unreduced = complete_search(name, reduce=False)
+    all_renamings = list(renamings(search.successors))
+    renamed_views = {renamed(view, renaming) for view in views(search) for renaming in all_renamings}
+    assert renamed_views == views(unreduced)
+    assert search.seen <= unreduced.seen
 
 
 @pytest.mark.extended
@@ -123,27 +140,31 @@ def test_optimized_search_misses_no_states(name: str) -> None:
 @pytest.mark.parametrize("name", CONFIGS)
 def test_explored_paths_can_be_replayed_in_simulator(name: str, walks: int) -> None:
     """Replay random paths in the full model, without snapshots, and check that every step matches."""
-    whole = HealthyCluster(*CONFIGS[name])
-    successors, chance = Successors(whole), random.Random(name)
+    cluster = HealthyCluster(*CONFIGS[name])
+    successors = Successors(cluster)
+    rng = random.Random(name)
     for _ in range(walks):
         steps: list[tuple[Event | None, State]] = [(None, State(()))]
         for _ in range(25):
-            moves = [move for move in successors.moves(steps[-1][1]) if move.after != steps[-1][1]]
-            move = chance.choice(moves)
+            _, state = steps[-1]
+            moves = [move for move in successors.moves(state) if move.after != state]
+            move = rng.choice(moves)
             steps.append((move.event, move.after))
-        assert list(replay(whole.config, story_from_path(whole.config, steps)))
+        assert list(replay(cluster.config, story_from_path(cluster.config, steps)))
 
 
 @each_config
 def test_search_reports_no_false_positives(name: str) -> None:
     """The search must not find a problem that `ruled_out` has proved impossible."""
-    whole = HealthyCluster(*CONFIGS[name])
-    reasons = ruled_out(whole)
-    search = Search(Successors(whole), [one for one in BUILT_IN if one.name in reasons], Bounds()).run()
-    assert (search.found, search.stopped) == ({}, Stopped.COMPLETE)
+    cluster = HealthyCluster(*CONFIGS[name])
+    reasons = ruled_out(cluster)
+    proved = [prop for prop in BUILT_IN if prop.name in reasons]
+    search = Search(Successors(cluster), proved, Bounds()).run()
+    assert search.found == {}
+    assert search.stopped is Stopped.COMPLETE
 
 
-def weighted(votes: Iterable[int], device_votes: int) -> ClusterConfig:
+def weighted_config(votes: Iterable[int], device_votes: int) -> ClusterConfig:
     nodes = tuple(NodeConfig(nodeid, votes=count) for nodeid, count in enumerate(votes, 1))
     return ClusterConfig(nodes, device=DeviceConfig(votes=device_votes))
 
@@ -151,7 +172,7 @@ def weighted(votes: Iterable[int], device_votes: int) -> ClusterConfig:
 @pytest.mark.parametrize("votes", [(0, 1, 2), (0, 1, 1, 1)])
 def test_node_without_votes_can_cause_split_brain(votes: tuple[int, ...]) -> None:
     """After a restart, the device's votes alone make that node quorate."""
-    assert "split brain" not in ruled_out(HealthyCluster(weighted(votes, 2)))
+    assert "split brain" not in ruled_out(HealthyCluster(weighted_config(votes, device_votes=2)))
 
 
 @pytest.mark.thorough
@@ -162,9 +183,9 @@ def test_proofs_hold_for_unequal_votes(nodes: int, kind: DeviceKind) -> None:
     for votes, device_votes in product(combinations_with_replacement(range(3), nodes), (1, 2)):
         if not any(votes):
             continue
-        whole = HealthyCluster(weighted(votes, device_votes), kind)
-        proved = [one for one in BUILT_IN if one.name in ruled_out(whole)]
-        assert Search(Successors(whole), proved, Bounds(faults=2)).run().found == {}, (votes, device_votes)
+        cluster = HealthyCluster(weighted_config(votes, device_votes), kind)
+        proved = [prop for prop in BUILT_IN if prop.name in ruled_out(cluster)]
+        assert Search(Successors(cluster), proved, Bounds(faults=2)).run().found == {}, (votes, device_votes)
 
 
 @pytest.mark.parametrize(
@@ -190,51 +211,60 @@ def test_proof_explains_why_no_split_brain_occurs(config, device, reason):
 
 
 def test_replay_detects_wrong_counterexample() -> None:
-    one = next(one for one in check(ClusterConfig.of(2, two_node=True)).verdicts if one.stories)
-    *before, last = one.stories[0]
+    config = ClusterConfig.of(2, two_node=True)
+    verdict = next(verdict for verdict in check(config).verdicts if verdict.stories)
+    *before, last = verdict.stories[0]
     wrong = replace(last, sides=tuple(replace(side, quorate=()) for side in last.sides))
-    assert list(replay(CONFIGS["two_node"][0], (*before, last)))
+    assert list(replay(config, (*before, last)))
     with pytest.raises(SearchDisagreesError, match=re.escape(f"{last.text!r} with quorate nodes []")):
-        list(replay(CONFIGS["two_node"][0], (*before, wrong)))
+        list(replay(config, (*before, wrong)))
 
 
 @pytest.mark.extended
 @each_config
 def test_search_misses_no_reachable_cluster_state(name: str) -> None:
     """Every state on a random walk must have been found by the search."""
-    search = searched(name)
-    successors, chance = search.successors, random.Random(name)
+    search = complete_search(name)
+    successors = search.successors
+    rng = random.Random(name)
     identity = successors.symmetry.identity
     known = set(map(identity, search.states))
     state = State(())
     for _ in range(1000):
-        state = chance.choice([move.after for move in successors.moves(state)])
+        state = rng.choice([move.after for move in successors.moves(state)])
         assert identity(state) in known
-        if sum(bool(one.quorate) for one in state.parts) > 1:
+        quorate_parts = [part for part in state.parts if part.quorate]
+        if len(quorate_parts) > 1:
+            # The search doesn't continue past a split brain.
             state = State(())
 
 
 def test_parallel_search_finds_the_same_fixes() -> None:
     config = ClusterConfig.of(3, auto_tie_breaker=LOWEST, wait_for_all=True)
     report = check(config)
-    alone, shared = (with_remedies(report, seconds=60, processes=count) for count in (1, 2))
-    assert alone == shared
-    assert [one.name for one in alone.verdicts if one.remedies] == ["split brain", "flapping"]
+    serial = with_remedies(report, seconds=60, processes=1)
+    parallel = with_remedies(report, seconds=60, processes=2)
+    assert serial == parallel
+    assert [verdict.name for verdict in serial.verdicts if verdict.remedies] == ["split brain", "flapping"]
+
+
+def find_verdict(report, name):
+    [verdict] = [verdict for verdict in report.verdicts if verdict.name == name]
+    return verdict
 
 
 def test_search_respects_the_fault_limit() -> None:
     config = ClusterConfig.of(3, auto_tie_breaker=LOWEST, wait_for_all=True)
-    outcomes = [
-        next(one for one in check(config, bounds=Bounds(faults=faults)).verdicts if one.name == "split brain")
-        for faults in (1, 2)
-    ]
-    assert [one.outcome for one in outcomes] == [Reachability.NOT_WITHIN, Reachability.HAPPENS]
+    one_fault = check(config, bounds=Bounds(faults=1))
+    two_faults = check(config, bounds=Bounds(faults=2))
+    assert find_verdict(one_fault, "split brain").outcome is Reachability.NOT_WITHIN
+    assert find_verdict(two_faults, "split brain").outcome is Reachability.HAPPENS
 
 
 def test_state_limit_gives_undecided_verdict() -> None:
     report = check(ClusterConfig.of(4, last_man_standing=True), bounds=Bounds(states=50, faults=4))
     assert report.effort.stopped is Stopped.STATES
-    assert any(one.outcome is Reachability.UNSETTLED for one in report.verdicts)
+    assert any(verdict.outcome is Reachability.UNSETTLED for verdict in report.verdicts)
 
 
 def test_interrupt_keeps_partial_report() -> None:
@@ -249,12 +279,14 @@ def test_interrupt_keeps_partial_report() -> None:
 
 
 def test_custom_property_violation_is_found() -> None:
-    def lonely(situation: Situation) -> str | None:
-        alone = [one for one in situation.partitions if one.quorate and len(one.members) == 1]
-        return f"node {alone[0].members[0]} works alone" if alone else None
+    def single_quorate_node(situation: Situation) -> str | None:
+        alone = [part for part in situation.partitions if part.quorate and len(part.members) == 1]
+        return f"node {alone[0].members[0]} is quorate alone" if alone else None
 
     config = ClusterConfig.of(2, two_node=True)
-    report = check(config, properties=[Property("lonely", "a node works alone", lonely)])
-    (verdict,) = [one for one in report.verdicts if one.name == "lonely"]
+    report = check(
+        config, properties=[Property("single node", "a node is quorate alone", single_quorate_node)]
+    )
+    verdict = find_verdict(report, "single node")
     assert verdict.outcome is Reachability.HAPPENS
     assert len(verdict.stories[0][-1].quorate) == 1

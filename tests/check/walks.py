@@ -33,6 +33,11 @@ SAFE: dict[str, ClusterConfig] = {
 
 Groups = list[list[int]]
 
+_REPORTED_STEPS = 12
+"""How many of a walk's last steps a failure shows."""
+
+_VQSIM_PARTITIONS = 3
+
 _MAX_RECHECKS = 50
 """How many times we recheck an apparent split brain. On a busy machine, vqsim's output can be delayed."""
 
@@ -41,74 +46,84 @@ class SplitBrainError(AssertionError):
     """A walk reached a split brain that the checker had ruled out."""
 
 
-def any_groups(chance: random.Random, nodeids: Iterable[int]) -> Groups:
+def random_groups(rng: random.Random, nodeids: Iterable[int]) -> Groups:
     """Divide the nodes into one or more random groups."""
-    most = chance.choice((1, 1, 2, 2, 3, 4))
-    groups: Groups = [[] for _ in range(most)]
+    max_groups = rng.choice((1, 1, 2, 2, 3, 4))
+    groups: Groups = [[] for _ in range(max_groups)]
     for nodeid in nodeids:
-        chance.choice(groups).append(nodeid)
+        rng.choice(groups).append(nodeid)
     return [group for group in groups if group]
 
 
-def assert_no_split_brain(groups: Collection[Collection[int]], quorate: set[int], story: list[str]) -> None:
-    """Raise `SplitBrainError` if nodes in two groups are quorate."""
-    if sum(bool(quorate.intersection(group)) for group in groups) > 1:
-        raise SplitBrainError(
-            "\n".join([*story[-12:], f"split brain in {groups}: {sorted(quorate)} are quorate"])
-        )
+def is_split_brain(groups: Collection[Collection[int]], quorate: set[int]) -> bool:
+    """Return whether nodes in more than one group are quorate."""
+    quorate_groups = [group for group in groups if quorate.intersection(group)]
+    return len(quorate_groups) > 1
+
+
+def assert_no_split_brain(groups: Collection[Collection[int]], quorate: set[int], trace: list[str]) -> None:
+    """Raise `SplitBrainError`, with the end of the walk's trace, if there is a split brain."""
+    if is_split_brain(groups, quorate):
+        summary = f"split brain in {groups}: {sorted(quorate)} are quorate"
+        raise SplitBrainError("\n".join([*trace[-_REPORTED_STEPS:], summary]))
 
 
 def walk_in_model(config: ClusterConfig, steps: int, seed: int | str) -> None:
     """Take a random walk through the model, checking for a split brain after each step."""
-    chance, cluster, story = random.Random(seed), Cluster(config), list[str]()
+    rng = random.Random(seed)
+    cluster = Cluster(config)
+    trace: list[str] = []
     for _ in range(steps):
-        nodeid = chance.choice(config.nodeids)
-        groups = any_groups(chance, config.nodeids)
-        for members in map(tuple, map(sorted, groups)):
-            cluster.speaks_first[members] = chance.randrange(len(members))
-        steps_of: dict[str, Callable[[], object]] = {
+        nodeid = rng.choice(config.nodeids)
+        groups = random_groups(rng, config.nodeids)
+        for group in groups:
+            members = tuple(sorted(group))
+            cluster.speaks_first[members] = rng.randrange(len(members))
+        actions: dict[str, Callable[[], object]] = {
             f"{nodeid} crashes": lambda: cluster.kill(nodeid),  # noqa: B023 - called immediately
             f"{nodeid} starts": lambda: cluster.up(nodeid),  # noqa: B023
             "all start": lambda: cluster.up(*config.nodeids),
             f"network {groups}": lambda: cluster.partition(*groups),  # noqa: B023
-            "time passes": lambda: cluster.advance(chance.choice((0.001, 4.0, 11.0))),
+            "time passes": lambda: cluster.advance(rng.choice((0.001, 4.0, 11.0))),
         }
-        name, step = chance.choice(list(steps_of.items()))
-        step()
-        story.append(name)
-        quorate = {one for one, node in cluster.nodes.items() if node.quorate}
-        assert_no_split_brain(cluster.partitions(), quorate, story)
+        name, action = rng.choice(list(actions.items()))
+        action()
+        trace.append(name)
+        quorate = {member for member, node in cluster.nodes.items() if node.quorate}
+        assert_no_split_brain(cluster.partitions(), quorate, trace)
 
 
 def walk_in_vqsim(config: ClusterConfig, steps: int, seed: int | str) -> None:
     """Take a random walk in corosync-vqsim, checking for a split brain after each step."""
-    chance, story = random.Random(seed), list[str]()
+    rng = random.Random(seed)
+    trace: list[str] = []
     with Vqsim(config) as vqsim:
         for _ in range(steps):
-            nodeid = chance.choice(config.nodeids)
+            nodeid = rng.choice(config.nodeids)
             if nodeid not in vqsim.where:
-                vqsim.up(nodeid, chance.randrange(3))
-            elif chance.random() < 0.3:
+                vqsim.up(nodeid, rng.randrange(_VQSIM_PARTITIONS))
+            elif rng.random() < 0.3:
                 vqsim.down(nodeid)
             else:
-                vqsim.move(chance.randrange(3), nodeid)
-            story.append(f"{nodeid}: {dict(vqsim.where)}")
+                vqsim.move(rng.randrange(_VQSIM_PARTITIONS), nodeid)
+            trace.append(f"{nodeid}: {dict(vqsim.where)}")
             # vqsim's nodes report their quorum state once before they hear from the other nodes, and again
             # afterwards. Wait for the second report.
-            any(vqsim.read_until(lambda: not _two(vqsim)) for _ in range(_MAX_RECHECKS))
-            assert_no_split_brain(_sides(vqsim), _quorate(vqsim), story)
+            for _ in range(_MAX_RECHECKS):
+                if vqsim.read_until(lambda: not is_split_brain(_partitions(vqsim), _quorate_nodes(vqsim))):
+                    break
+            assert_no_split_brain(_partitions(vqsim), _quorate_nodes(vqsim), trace)
 
 
-def _two(vqsim: Vqsim) -> bool:
-    return sum(bool(_quorate(vqsim).intersection(side)) for side in _sides(vqsim)) > 1
+def _partitions(vqsim: Vqsim) -> Groups:
+    """Return the running nodes of each partition."""
+    groups: dict[int, list[int]] = {}
+    for nodeid, partition in vqsim.where.items():
+        groups.setdefault(partition, []).append(nodeid)
+    return [groups[partition] for partition in sorted(groups)]
 
 
-def _sides(vqsim: Vqsim) -> Groups:
-    places = set(vqsim.where.values())
-    return [[nodeid for nodeid, at in vqsim.where.items() if at == place] for place in sorted(places)]
-
-
-def _quorate(vqsim: Vqsim) -> set[int]:
+def _quorate_nodes(vqsim: Vqsim) -> set[int]:
     return {nodeid for nodeid, report in vqsim.last.items() if report.quorate and nodeid in vqsim.where}
 
 

@@ -55,56 +55,64 @@ from votequorum_ipc.strategies.rings import Write
 from votequorum_ipc.strategies.steps import HONEST_SIZE, Close, Connect, Send, Step, Truncate
 from votequorum_ipc.wire import SERVICES, Kind, votequorum
 
-many = settings(max_examples=60, deadline=None)
-some = settings(max_examples=20, deadline=None)
+INT32_MIN = -(2**31)
+UINT32_MAX = 2**32 - 1
+
+ID_FIELD = slice(0, 4)
+SIZE_FIELD = slice(8, 12)
+"""The bytes of these fields in a libqb header."""
+
+many_examples = settings(max_examples=60, deadline=None)
+few_examples = settings(max_examples=20, deadline=None)
 exhaustive = settings(max_examples=3_000, deadline=None, database=None)
 
 
-def shrunk(strategy: st.SearchStrategy[Any], holds: Callable[[Any], bool], beginning: int = 4) -> Any:
-    """Return the smallest example for which `holds` is true, as hypothesis would report it for a failure."""
+def minimal_example(strategy: st.SearchStrategy[Any], predicate: Callable[[Any], bool], seed: int = 4) -> Any:
+    """Return the smallest example that satisfies `predicate`, as hypothesis would report it for a failure."""
     # Use a fixed seed, because with some seeds the shrinker stops before it reaches the smallest example.
-    return find(strategy, holds, settings=exhaustive, random=random.Random(beginning), database_key=None)
+    return find(strategy, predicate, settings=exhaustive, random=random.Random(seed), database_key=None)
 
 
 # --- messages ---
 
 
 @given(valid())
-@many
+@many_examples
 def test_valid_frame_round_trip(frame: Frame) -> None:
     assert MESSAGES[frame.service, frame.message] is frame.layout
     assert frame.layout.decode(frame.data)._asdict() == frame.fields
 
 
 @given(almost_valid())
-@many
+@many_examples
 def test_almost_valid_frame_has_one_mutation(case: AlmostValid) -> None:
-    true, false = case.frame.data, case.data
+    original = case.frame.data
+    mutated = case.data
     if case.lie is Lie.LENGTH:
-        assert len(false) == case.value != len(true)
+        assert len(mutated) == case.value != len(original)
         return
-    assert len(false) == len(true)
-    differing = {index for index in range(len(true)) if true[index] != false[index]}
+    assert len(mutated) == len(original)
+    differing = {index for index in range(len(original)) if original[index] != mutated[index]}
     assert differing
-    mutated = [
-        place.name
-        for place in mutation_sites(case.layout, true)
-        if differing <= set(range(place.start, place.start + place.size))
+    containing_fields = [
+        site.name
+        for site in mutation_sites(case.layout, original)
+        if differing <= set(range(site.start, site.start + site.size))
     ]
-    assert mutated.count(case.field) == 1
+    assert containing_fields.count(case.field) == 1
 
 
 @pytest.mark.thorough
 def test_every_kind_of_mutation_is_generated() -> None:
-    told: set[Lie] = set()
+    generated: set[Lie] = set()
 
     @settings(max_examples=1000, deadline=None, database=None)
     @given(almost_valid(valid(services=("votequorum", "cmap"))))
-    def listen(case: AlmostValid) -> None:
-        told.add(case.lie)
+    def collect(case: AlmostValid) -> None:
+        generated.add(case.lie)
 
-    listen()
-    assert told == set(Lie)
+    collect()
+    assert generated == set(Lie)
 
 
 def fails_to_decode(case: AlmostValid) -> bool:
@@ -115,10 +123,10 @@ def fails_to_decode(case: AlmostValid) -> bool:
     return False
 
 
-@pytest.mark.parametrize("beginning", range(4))
-def test_invalid_frame_shrinks_to_a_minimal_example(beginning: int) -> None:
+@pytest.mark.parametrize("seed", range(4))
+def test_invalid_frame_shrinks_to_a_minimal_example(seed: int) -> None:
     # Pretend that a decoder fails whenever the size field is wrong. Everything else should shrink away.
-    case = shrunk(almost_valid(), lambda case: case.lie is Lie.SIZE and fails_to_decode(case), beginning)
+    case = minimal_example(almost_valid(), lambda case: case.lie is Lie.SIZE and fails_to_decode(case), seed)
     assert repr(case) == (
         "AlmostValid(frame=Frame(service='votequorum', message='trackstop request', fields={}), "
         "lie=Lie.SIZE, field='size', value=0)"
@@ -127,12 +135,12 @@ def test_invalid_frame_shrinks_to_a_minimal_example(beginning: int) -> None:
 
 @pytest.mark.thorough
 def test_shrinks_to_minimal_message() -> None:
-    case = shrunk(
+    case = minimal_example(
         frames(services=("votequorum",), kinds=(Kind.EVENT,)),
         lambda case: (
             isinstance(case, AlmostValid) and case.lie is Lie.COUNT and "nodelist" in case.frame.message
         ),
-        2,
+        seed=2,
     )
     fields = dict(case.frame.fields)
     # There are two minimal results: a count of 1 with an empty list, or a count of 0 with one node.
@@ -142,7 +150,7 @@ def test_shrinks_to_minimal_message() -> None:
 
 
 def test_arbitrary_bytes_shrink_to_empty() -> None:
-    assert shrunk(arbitrary(), lambda data: True) == b""
+    assert minimal_example(arbitrary(), lambda data: True) == b""
 
 
 @pytest.mark.parametrize("services", [("quorum",), ("cmap", "cfg")])
@@ -169,7 +177,7 @@ def test_service_filter_accepts_a_single_name() -> None:
 
 
 @pytest.mark.parametrize(
-    ("draw", "complaint"),
+    ("create_strategy", "message"),
     [
         (lambda: valid(services=["vq"]), "unknown service 'vq'; closest matches: .*votequorum"),
         (lambda: valid(kinds=["event"]), "unknown kind 'event'; closest matches: Kind.EVENT"),
@@ -191,13 +199,13 @@ def test_service_filter_accepts_a_single_name() -> None:
         ),
     ],
 )
-def test_misspelled_name_error_lists_close_matches(draw: Callable[[], Any], complaint: str) -> None:
-    with pytest.raises(ValueError, match=complaint):
-        draw()
+def test_misspelled_name_error_lists_close_matches(create_strategy: Callable[[], Any], message: str) -> None:
+    with pytest.raises(ValueError, match=message):
+        create_strategy()
 
 
 @given(frames())
-@some
+@few_examples
 def test_frames_convert_to_bytes(message: Frame | AlmostValid | bytes) -> None:
     assert bytes(message) == (message if isinstance(message, bytes) else message.data)
 
@@ -206,20 +214,19 @@ def test_frames_convert_to_bytes(message: Frame | AlmostValid | bytes) -> None:
 
 
 @given(ring_lies() | ring_cuts() | control_lies())
-@some
-def test_generated_shm_corruptions_fit_in_32_bits(lie: Any) -> None:
-    assert -(1 << 31) <= lie.value < 1 << 32
+@few_examples
+def test_generated_shm_corruptions_fit_in_32_bits(corruption: Any) -> None:
+    assert INT32_MIN <= corruption.value <= UINT32_MAX
 
 
 @pytest.mark.thorough
 def test_ring_buffer_strategy_shrinks_well() -> None:
-    script = shrunk(
-        ring_scripts(),
-        lambda script: any(isinstance(step, Write) and step.size > 24 for step in script.steps),
-    )
+    def is_large_write(step: object) -> bool:
+        return isinstance(step, Write) and step.size > 24
+
+    script = minimal_example(ring_scripts(), lambda script: any(map(is_large_write, script.steps)))
     # Only one large message remains, and it is the last step. Its exact size depends on the seed.
-    large = [step for step in script.steps if isinstance(step, Write) and step.size > 24]
-    assert large == [script.steps[-1]]
+    assert list(filter(is_large_write, script.steps)) == [script.steps[-1]]
 
 
 def test_generated_test_data_is_not_repetitive() -> None:
@@ -231,34 +238,40 @@ def test_generated_test_data_is_not_repetitive() -> None:
 
 @pytest.mark.thorough
 def test_server_misbehavior_shrinks_to_a_single_action() -> None:
-    script = shrunk(server_scripts(), lambda script: any(isinstance(a, Damage) for a in script.actions), 1)
+    script = minimal_example(
+        server_scripts(), lambda script: any(isinstance(action, Damage) for action in script.actions), seed=1
+    )
     assert len(script.actions) == 1
     assert script == ServerScript("shm", actions=script.actions)
 
 
 @pytest.mark.thorough
 def test_shrunk_case_ends_with_failing_step() -> None:
-    attack = shrunk(attacks(4), lambda steps: any(isinstance(step, Truncate) for step in steps), 6)
+    attack = minimal_example(
+        attacks(4), lambda steps: any(isinstance(step, Truncate) for step in steps), seed=6
+    )
     # Irrelevant steps may remain in between. `fuzz.targets.corosync` has its own shrinker to remove those.
-    assert (type(attack[0]), type(attack[-1])) == (Connect, Truncate)
+    assert type(attack[0]) is Connect
+    assert type(attack[-1]) is Truncate
 
 
-KILLNODE, TRYSHUTDOWN = (number.to_bytes(4, sys.byteorder) for number in (2, 3))
+KILLNODE = (2).to_bytes(4, sys.byteorder)
+TRYSHUTDOWN = (3).to_bytes(4, sys.byteorder)
 """The ids of cfg's shutdown requests, from corosync's ipc_cfg.h."""
 SHUTDOWN = (Connect(0, "cfg"), Send(0, KILLNODE + bytes(12)), Send(0, TRYSHUTDOWN + bytes(12)))
 
 
 @given(attacks(services="cfg", conversations=[SHUTDOWN]))
-@some
+@few_examples
 def test_shutdown_requests_are_not_generated(steps: tuple[Step, ...]) -> None:
     """They are omitted even from a recorded conversation that the attack replays."""
     assert isinstance(steps[0], Connect)
-    assert not {step.data[:4] for step in steps if isinstance(step, Send)} & {KILLNODE, TRYSHUTDOWN}
+    assert not {step.data[ID_FIELD] for step in steps if isinstance(step, Send)} & {KILLNODE, TRYSHUTDOWN}
 
 
 @pytest.mark.extended
 @given(attacks(damage=False))
-@some
+@few_examples
 def test_attacks_can_leave_the_transport_undamaged(steps: tuple[Step, ...]) -> None:
     """Without damage, an attack does only what a libqb client can do."""
     sizes = {}
@@ -275,10 +288,11 @@ def test_attacks_can_leave_the_transport_undamaged(steps: tuple[Step, ...]) -> N
 
 
 @given(server_scripts(damage=False))
-@many
+@many_examples
 def test_fuzz_server_can_be_limited_to_intact_messages(script: ServerScript) -> None:
     """With `damage=False`, messages have the right size and are not late, repeated or reordered."""
-    assert (script.paths, script.cut) == (ServerScript().paths, None)
+    assert script.paths == ServerScript().paths
+    assert script.cut is None
     for action in script.actions:
         if isinstance(action, Act):
             assert action not in (Act.LATE, Act.TWICE, Act.SWAP)
@@ -286,18 +300,18 @@ def test_fuzz_server_can_be_limited_to_intact_messages(script: ServerScript) -> 
             assert isinstance(action, cases.Reply | cases.SendEvent)
             data = bytes(action.message)
             original = getattr(action.message, "frame", action.message)
-            assert len(data) == len(bytes(original)) == int.from_bytes(data[8:12], sys.byteorder)
+            assert len(data) == len(bytes(original)) == int.from_bytes(data[SIZE_FIELD], sys.byteorder)
 
 
 def test_fuzzer_excludes_cfg_killnode_request() -> None:
     """A request with the same id is kept if it goes to another service."""
-    kill = Send(0, (2).to_bytes(4, sys.byteorder))
+    kill = Send(0, KILLNODE)
     assert without_excluded((Connect(0, "cfg"), kill)) == (Connect(0, "cfg"),)
     assert without_excluded((Connect(0, "cmap"), kill)) == (Connect(0, "cmap"), kill)
 
 
 @given(call_sequences())
-@some
+@few_examples
 def test_generated_calls_match_signatures(sequence: tuple[Call, ...]) -> None:
     """No argument is unknown, and no required argument is missing."""
     for call in sequence:
@@ -306,18 +320,18 @@ def test_generated_calls_match_signatures(sequence: tuple[Call, ...]) -> None:
 
 
 @given(st.data())
-@some
+@few_examples
 def test_generated_faults_are_valid_for_cluster(data: st.DataObject) -> None:
     config: ClusterConfig = data.draw(cluster_configs())
     assert starts(config)
     cluster = Cluster(config)
     cluster.up(*config.nodeids)
-    for happening in data.draw(happenings(config)):
-        happening.happen(cluster)
+    for fault in data.draw(happenings(config)):
+        fault.happen(cluster)
     assert set(cluster.nodes) <= set(config.nodeids)
 
 
-ANY: st.SearchStrategy[Any] = st.one_of(
+ANY_CASE: st.SearchStrategy[Any] = st.one_of(
     frames(),
     ring_scripts(),
     damaged_ring_scripts(),
@@ -334,8 +348,8 @@ ANY: st.SearchStrategy[Any] = st.one_of(
 )
 
 
-@given(ANY)
-@some
+@given(ANY_CASE)
+@few_examples
 def test_pretty_printed_case_can_be_evaluated(case: Any) -> None:
     printer = RepresentationPrinter(context=current_build_context())
     printer.pretty(case)
@@ -343,8 +357,8 @@ def test_pretty_printed_case_can_be_evaluated(case: Any) -> None:
 
 
 @pytest.mark.extended
-@given(ANY)
-@many
+@given(ANY_CASE)
+@many_examples
 def test_repr_of_generated_input_round_trips(case: Any) -> None:
     assert eval(repr(case), vars(cases)) == case
 
@@ -353,8 +367,8 @@ def test_pretty_printed_case_is_compact() -> None:
     """Default arguments are omitted, and long lines are wrapped."""
     assert pretty(Send(0, b"", bells=0)) == "Send(0, b'', bells=0)"
     assert pretty(ServerScript()) == "ServerScript()"
-    answer = Frame("votequorum", "getinfo response", dict.fromkeys(votequorum.GETINFO_RESPONSE.fields, 0))
-    assert max(map(len, pretty((Say(answer),)).splitlines())) < 80
+    response = Frame("votequorum", "getinfo response", dict.fromkeys(votequorum.GETINFO_RESPONSE.fields, 0))
+    assert max(map(len, pretty((Say(response),)).splitlines())) < 80
 
 
 def test_repeated_bytes_are_printed_compactly() -> None:
@@ -367,7 +381,7 @@ def test_enum_repr_can_be_evaluated() -> None:
 
 @pytest.mark.extended
 @given(frame_bursts(), ring_bursts())
-@some
+@few_examples
 def test_same_seed_gives_same_mutations(frames: FrameBurst, ring: RingBurst) -> None:
     assert list(frames.variants()) == list(frames.variants())
     assert list(ring.variants(3072)) == list(ring.variants(3072))
@@ -379,6 +393,6 @@ def test_same_seed_gives_same_mutations(frames: FrameBurst, ring: RingBurst) -> 
 
 def test_missing_hypothesis_names_extra() -> None:
     code = "import sys; sys.modules['hypothesis'] = None; from votequorum_ipc.strategies import valid"
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
-    assert "requires hypothesis" in done.stderr
-    assert "'.[fuzz]'" in done.stderr
+    process = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
+    assert "requires hypothesis" in process.stderr
+    assert "'.[fuzz]'" in process.stderr
