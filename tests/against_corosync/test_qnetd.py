@@ -92,13 +92,13 @@ def rings_of(step: StoryStep) -> Groups:
 
 def votes_after(qnetd: Qnetd, story: Story, seeds: Sequence[int]) -> frozenset[int]:
     """Play the first steps of a scenario, one for each seed, and return the final votes."""
-    qnetd.forget()
+    qnetd.disconnect_all()
     votes: frozenset[int] = frozenset()
     works = True
     for step, seed in zip(story, seeds, strict=False):
         if isinstance(step.event, DeviceFails | DeviceReturns):
             works = isinstance(step.event, DeviceReturns)
-            qnetd.forget()
+            qnetd.disconnect_all()
         # Without qnetd, it is up to corosync-qdevice whether a node keeps its vote.
         votes = qnetd.votes_after_race(rings_of(step), seed) if works else step.voted_for
     return votes
@@ -196,7 +196,7 @@ def test_two_nodes_get_only_predicted_votes(kind: str, steps: int, tmp_path: Pat
     with Qnetd(tmp_path, (1, 2), kind, "lowest") as qnetd:
         for seed in range(steps):
             if rng.random() < 0.2:
-                qnetd.forget()
+                qnetd.disconnect_all()
                 expected = set(model.choices(rings, True, frozenset()))
             else:
                 before, rings = rings, rng.choice(list(next_rings((1, 2), rings)))

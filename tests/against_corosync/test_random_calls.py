@@ -1,8 +1,8 @@
 """The same random calls get the same responses and events from corosync and from the simulator.
 
 A call only takes effect on the whole cluster shortly after its response. After each call, the test therefore
-waits until the real nodes report the same state as ours and have sent the same events. The test fails if a
-difference persists.
+waits until the real nodes report the same state as the simulated nodes and have sent the same events. The
+test fails if a difference persists.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import contextlib
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import Any, Literal
+from typing import Any, Literal, NamedTuple
 
 import pytest
 import trio
@@ -29,16 +29,24 @@ from votequorum_ipc import CsError, Quorum, RingId, TrackFlags, Votequorum
 pytestmark = pytest.mark.extended
 
 Transport = Literal["shm", "socket"]
-Draw = random.Random
-Call = Callable[["Subject"], Awaitable[Any]]
+Call = Callable[["NodeHandles"], Awaitable[Any]]
+CallFactory = Callable[[random.Random], Call]
 
-CALLS = 40
+CALL_COUNT = 40
+UNKNOWN_NODE = 9
+
+DEVICE_NAMES = ("D", "E")
+MOSTLY_FIRST_NAME = ("D", "D", "E")
+"""Calls with the same device name must be likely, or most of them would fail."""
+
+TRACK_FLAG_COMBINATIONS = 8
+
 LONG_LIVED_DEVICE = Device(votes=1, timeout=600_000, sync_timeout=600_000)
 """A device that stays alive for the whole test: no virtual time passes here."""
 
 
 @dataclass
-class Subject:
+class NodeHandles:
     """A node's two handles, and their events."""
 
     vq: Votequorum
@@ -48,15 +56,15 @@ class Subject:
     events: list[Any] = field(default_factory=list)
 
     @classmethod
-    async def of(cls, address: str | None = None) -> Subject:
+    async def connect(cls, address: str | None = None) -> NodeHandles:
         async with await Quorum.initialize(address=address) as quorum:
             await quorum.trackstart(flags=TrackFlags.CURRENT)
             event: Any = await quorum.next_event()
         vq = await Votequorum.initialize(address=address)
         return cls(vq, await Quorum.initialize(address=address), event.ring_id)
 
-    def take(self) -> None:
-        """Take the events that have arrived, without ring sequences, which differ between clusters."""
+    def collect_events(self) -> None:
+        """Record the events that have arrived, without ring sequences, which differ between clusters."""
         for handle in (self.vq, self.quorum):
             for event in delivered(handle):
                 self.events.append((type(handle).__name__, _without_sequence(event)))
@@ -76,119 +84,153 @@ async def outcome(call: Awaitable[Any]) -> Any:
         return error.code
 
 
-# --- calls ---
+# --- call factories: each chooses the arguments once, so that both clusters get the same call ---
 
 
-def getinfo(draw: Draw) -> Call:
-    nodeid = draw.choice([0, 1, 2, 3, 9])
-    return lambda on: on.vq.getinfo(nodeid)
+def getinfo(rng: random.Random) -> Call:
+    nodeid = rng.choice([0, 1, 2, 3, UNKNOWN_NODE])
+    return lambda node: node.vq.getinfo(nodeid)
 
 
-def setexpected(draw: Draw) -> Call:
-    votes = draw.randrange(0, 9)
-    return lambda on: on.vq.setexpected(votes)
+def setexpected(rng: random.Random) -> Call:
+    votes = rng.randrange(0, 9)
+    return lambda node: node.vq.setexpected(votes)
 
 
-def setvotes(draw: Draw) -> Call:
-    nodeid, votes = draw.choice([1, 1, 2, 3, 9]), draw.randrange(0, 5)
-    return lambda on: on.vq.setvotes(nodeid, votes)
+def setvotes(rng: random.Random) -> Call:
+    nodeid = rng.choice([1, 1, 2, 3, UNKNOWN_NODE])
+    votes = rng.randrange(0, 5)
+    return lambda node: node.vq.setvotes(nodeid, votes)
 
 
-def trackstart(draw: Draw) -> Call:
-    flags, context = TrackFlags(draw.randrange(0, 8)), draw.randrange(1 << 64)
-    return lambda on: on.vq.trackstart(context, flags)
+def trackstart(rng: random.Random) -> Call:
+    flags = TrackFlags(rng.randrange(TRACK_FLAG_COMBINATIONS))
+    context = rng.randrange(1 << 64)
+    return lambda node: node.vq.trackstart(context, flags)
 
 
-def trackstop(draw: Draw) -> Call:
-    return lambda on: on.vq.trackstop()
+def trackstop(rng: random.Random) -> Call:
+    return lambda node: node.vq.trackstop()
 
 
-def register(draw: Draw) -> Call:
-    name = draw.choice("DDE")
-    return lambda on: on.vq.qdevice_register(name)
+def register(rng: random.Random) -> Call:
+    name = rng.choice(MOSTLY_FIRST_NAME)
+    return lambda node: node.vq.qdevice_register(name)
 
 
-def unregister(draw: Draw) -> Call:
-    name = draw.choice("DE")
-    return lambda on: on.vq.qdevice_unregister(name)
+def unregister(rng: random.Random) -> Call:
+    name = rng.choice(DEVICE_NAMES)
+    return lambda node: node.vq.qdevice_unregister(name)
 
 
-def update(draw: Draw) -> Call:
-    names = draw.choice("DE"), draw.choice("DE")
-    return lambda on: on.vq.qdevice_update(*names)
+def update(rng: random.Random) -> Call:
+    old_name = rng.choice(DEVICE_NAMES)
+    new_name = rng.choice(DEVICE_NAMES)
+    return lambda node: node.vq.qdevice_update(old_name, new_name)
 
 
-def poll(draw: Draw) -> Call:
-    name, cast_vote, later = draw.choice("DDE"), draw.random() < 0.7, draw.choice([0, 0, 0, 1])
+def poll(rng: random.Random) -> Call:
+    name = rng.choice(MOSTLY_FIRST_NAME)
+    cast_vote = rng.random() < 0.7
+    seq_offset = rng.choice([0, 0, 0, 1])  # Some polls are for the wrong ring.
 
-    return lambda on: on.vq.qdevice_poll(name, cast_vote, RingId(on.ring_id.nodeid, on.ring_id.seq + later))
+    def call(node: NodeHandles) -> Awaitable[None]:
+        ring_id = RingId(node.ring_id.nodeid, node.ring_id.seq + seq_offset)
+        return node.vq.qdevice_poll(name, cast_vote, ring_id)
 
-
-def master_wins(draw: Draw) -> Call:
-    name, allow = draw.choice("DDE"), draw.random() < 0.5
-    return lambda on: on.vq.qdevice_master_wins(name, allow)
-
-
-def getquorate(draw: Draw) -> Call:
-    return lambda on: on.quorum.getquorate()
+    return call
 
 
-def quorum_trackstart(draw: Draw) -> Call:
-    flags = TrackFlags(draw.randrange(0, 8))
-    return lambda on: on.quorum.trackstart(flags)
+def master_wins(rng: random.Random) -> Call:
+    name = rng.choice(MOSTLY_FIRST_NAME)
+    allow = rng.random() < 0.5
+    return lambda node: node.vq.qdevice_master_wins(name, allow)
 
 
-def quorum_trackstop(draw: Draw) -> Call:
-    return lambda on: on.quorum.trackstop()
+def getquorate(rng: random.Random) -> Call:
+    return lambda node: node.quorum.getquorate()
 
 
-VOTES = [
-    getinfo, setexpected, setexpected, setvotes, setvotes, trackstart, trackstop,
-    getquorate, quorum_trackstart, quorum_trackstop,
-]  # fmt: skip
-DEVICE = [*VOTES, register, register, unregister, update, poll, poll, poll, master_wins]
+def quorum_trackstart(rng: random.Random) -> Call:
+    flags = TrackFlags(rng.randrange(TRACK_FLAG_COMBINATIONS))
+    return lambda node: node.quorum.trackstart(flags)
 
 
-async def state(subjects: list[Subject]) -> Any:
-    """The state that each node reports of every node, and the number of events sent."""
-    for subject in subjects:
-        subject.take()
-    seen = [await outcome(subject.vq.getinfo(nodeid)) for subject in subjects for nodeid in (1, 2, 3)]
-    return seen, [await subject.quorum.getquorate() for subject in subjects], [s.events for s in subjects]
+def quorum_trackstop(rng: random.Random) -> Call:
+    return lambda node: node.quorum.trackstop()
 
 
-async def compare(real: list[Subject], ours: list[Subject], kinds: list[Any], seed: int) -> None:
-    draw = random.Random(seed)
-    done: list[str] = []
-    for _ in range(CALLS):
-        kind, at = draw.choice(kinds), draw.randrange(len(ours))
-        call = kind(draw)
-        expected = await outcome(call(ours[at]))
-        done.append(f"{kind.__name__} on node {at + 1}: {expected}")
-        assert await outcome(call(real[at])) == expected, done
-        expected = await state(ours)
+VOTE_CALLS = [
+    getinfo,
+    setexpected,
+    setexpected,
+    setvotes,
+    setvotes,
+    trackstart,
+    trackstop,
+    getquorate,
+    quorum_trackstart,
+    quorum_trackstop,
+]
+DEVICE_CALLS = [*VOTE_CALLS, register, register, unregister, update, poll, poll, poll, master_wins]
+"""The factories to choose from, without and with a quorum device. Repeated factories are more likely."""
+
+
+class NodeState(NamedTuple):
+    """Everything that we compare for one node."""
+
+    infos: list[Any]
+    """The outcome of `getinfo` for nodes 1 to 3."""
+    quorate: bool
+    events: list[Any]
+
+
+async def node_states(nodes: list[NodeHandles]) -> list[NodeState]:
+    """Return the state that each node reports, and the events that it has sent."""
+    states = []
+    for node in nodes:
+        node.collect_events()
+        infos = [await outcome(node.vq.getinfo(nodeid)) for nodeid in (1, 2, 3)]
+        states.append(NodeState(infos, await node.quorum.getquorate(), node.events))
+    return states
+
+
+async def compare(
+    real: list[NodeHandles], simulated: list[NodeHandles], factories: list[CallFactory], seed: int
+) -> None:
+    """Make the same random calls on both clusters, and compare the outcome and the state after each call."""
+    rng = random.Random(seed)
+    trace: list[str] = []
+    for _ in range(CALL_COUNT):
+        factory = rng.choice(factories)
+        index = rng.randrange(len(simulated))
+        call = factory(rng)
+        expected = await outcome(call(simulated[index]))
+        trace.append(f"{factory.__name__} on node {index + 1}: {expected}")
+        assert await outcome(call(real[index])) == expected, trace
+        expected = await node_states(simulated)
         with trio.move_on_after(DEADLINE):
-            while await state(real) != expected:
+            while await node_states(real) != expected:
                 await trio.sleep(0.002)
-        assert await state(real) == expected, done
+        assert await node_states(real) == expected, trace
 
 
 @contextlib.asynccontextmanager
-async def handles(*subjects: Subject) -> AsyncIterator[None]:
+async def closing_handles(*nodes: NodeHandles) -> AsyncIterator[None]:
     async with contextlib.AsyncExitStack() as stack:
-        for subject in subjects:
-            await stack.enter_async_context(subject.vq)
-            await stack.enter_async_context(subject.quorum)
+        for node in nodes:
+            await stack.enter_async_context(node.vq)
+            await stack.enter_async_context(node.quorum)
         yield
 
 
 CONFIGS = [
-    (Config(), VOTES),
-    (Config(nodes=(Node(1, votes=2),), quorum={"expected_votes": 3, "wait_for_all": 1}), VOTES),
-    (Config(nodes=(Node(1), Node(2, address="127.0.0.2")), quorum={"two_node": 1}), VOTES),
-    (Config(nodes=(Node(1),), quorum={"auto_tie_breaker": 1, "wait_for_all": 1}), VOTES),
-    (Config(nodes=(Node(1), Node(2, address="127.0.0.2")), device=LONG_LIVED_DEVICE), DEVICE),
-    (Config(device=LONG_LIVED_DEVICE, quorum={"expected_votes": 3}), DEVICE),
+    (Config(), VOTE_CALLS),
+    (Config(nodes=(Node(1, votes=2),), quorum={"expected_votes": 3, "wait_for_all": 1}), VOTE_CALLS),
+    (Config(nodes=(Node(1), Node(2, address="127.0.0.2")), quorum={"two_node": 1}), VOTE_CALLS),
+    (Config(nodes=(Node(1),), quorum={"auto_tie_breaker": 1, "wait_for_all": 1}), VOTE_CALLS),
+    (Config(nodes=(Node(1), Node(2, address="127.0.0.2")), device=LONG_LIVED_DEVICE), DEVICE_CALLS),
+    (Config(device=LONG_LIVED_DEVICE, quorum={"expected_votes": 3}), DEVICE_CALLS),
 ]
 
 
@@ -196,18 +238,19 @@ CONFIGS = [
 async def test_single_simulated_node_matches_corosync(
     start_daemon: StartDaemon, host: Host, seed: int
 ) -> None:
-    config, kinds = CONFIGS[seed % len(CONFIGS)]
+    config, factories = CONFIGS[seed % len(CONFIGS)]
     transport: Transport = "shm" if seed % 2 else "socket"
     daemon = start_daemon(config)
     async with served(as_model(config), transport, up=(1,)):
-        ours, real = await Subject.of(), await subject_of(daemon)
-        async with handles(ours, real):
-            await compare([real], [ours], kinds, seed)
+        simulated = await NodeHandles.connect()
+        real = await connect_to(daemon)
+        async with closing_handles(simulated, real):
+            await compare([real], [simulated], factories, seed)
 
 
-async def subject_of(daemon: Daemon) -> Subject:
+async def connect_to(daemon: Daemon) -> NodeHandles:
     with daemon.namespace():
-        return await Subject.of()
+        return await NodeHandles.connect()
 
 
 @pytest.mark.parametrize("device", [None, LONG_LIVED_DEVICE], ids=["votes", "device"])
@@ -216,9 +259,9 @@ async def test_simulator_matches_real_3_node_cluster(
 ) -> None:
     nodes = (Node(1), Node(2), Node(3, votes=2))
     # With plain UDP, the nodes may join one at a time, which changes their expected votes.
-    real = start_cluster(FastHeartbeats(nodes=nodes, device=device, knet=True, totem=SLOW_TOTEM))
-    async with served(as_model(real[1].config), "shm") as simulation:
-        theirs = [await subject_of(node) for node in real]
-        ours = [await Subject.of(simulation.address(nodeid)) for nodeid in (1, 2, 3)]
-        async with handles(*ours, *theirs):
-            await compare(theirs, ours, DEVICE if device else VOTES, seed=1)
+    cluster = start_cluster(FastHeartbeats(nodes=nodes, device=device, knet=True, totem=SLOW_TOTEM))
+    async with served(as_model(cluster[1].config), "shm") as simulation:
+        real = [await connect_to(daemon) for daemon in cluster]
+        simulated = [await NodeHandles.connect(simulation.address(nodeid)) for nodeid in (1, 2, 3)]
+        async with closing_handles(*simulated, *real):
+            await compare(real, simulated, DEVICE_CALLS if device else VOTE_CALLS, seed=1)

@@ -1,13 +1,12 @@
-"""The clusters on which a history is played: three real corosyncs, and the simulated cluster.
+"""The clusters that can run a history: three real corosync daemons, or the simulator.
 
-On the real one, the member of node 2 uses corosync's own C library.
+In the real cluster, the member on node 2 uses corosync's own C library.
 """
 
 from __future__ import annotations
 
 import contextlib
 from collections.abc import AsyncIterator
-from typing import Any
 
 import trio
 import trio.testing
@@ -18,9 +17,11 @@ from harness.cref.cpg import CS_ERR_TRY_AGAIN
 from votequorum_ipc import Cpg, CpgConfchg, CpgMessage
 from votequorum_ipc.testing import SimulatedCluster
 
-from .history import GROUP, Connected
+from .history import GROUP, ConfchgEvent, Event, GroupClient, MessageEvent, TotemEvent
 
 CS_DISPATCH_ONE = 1  # corotypes.h
+
+C_MEMBER_NODE = 2
 
 
 class PythonMember:
@@ -30,18 +31,18 @@ class PythonMember:
         self._cpg = cpg
         self.send = cpg.mcast
 
-    async def event(self) -> tuple[Any, ...]:
+    async def next_event(self) -> Event:
         event = await self._cpg.next_event()
         if isinstance(event, CpgMessage):
-            return "message", event.message
+            return MessageEvent(event.message)
         if isinstance(event, CpgConfchg):
-            return "confchg", event.joined, event.left
-        return "totem", event.ring_id
+            return ConfchgEvent(event.joined, event.left)
+        return TotemEvent(event.ring_id)
 
 
 @contextlib.asynccontextmanager
-async def ours(cpg: Cpg) -> AsyncIterator[PythonMember]:
-    """A member of the group, to the end of the block."""
+async def python_member(cpg: Cpg) -> AsyncIterator[PythonMember]:
+    """Join the group, and close the handle when the block exits."""
     async with cpg:
         await cpg.join(GROUP)
         yield PythonMember(cpg)
@@ -50,50 +51,56 @@ async def ours(cpg: Cpg) -> AsyncIterator[PythonMember]:
 class CMember:
     """A member that uses the C library."""
 
-    def __init__(self, c: CCpg) -> None:
-        self._c = c
+    def __init__(self, handle: CCpg) -> None:
+        self._handle = handle
 
     async def send(self, message: bytes) -> None:
-        while (error := self._c.mcast(message)) == CS_ERR_TRY_AGAIN:
+        while (error := self._handle.mcast(message)) == CS_ERR_TRY_AGAIN:
             await trio.sleep(0.001)
         assert error == CS_OK, error
 
-    async def event(self) -> tuple[Any, ...]:
-        if not self._c.events:
-            self._c.dispatch()
-        while not self._c.events:
-            await in_thread(self._c.dispatch, CS_DISPATCH_ONE)
-        kind, *values = self._c.events.pop(0)
-        if kind == "message":
-            return kind, values[-1]
-        if kind == "totem":
-            return kind, values[0]
-        return kind, *({address[:2]: address[2] for address in changes} for changes in values[2:])
+    async def next_event(self) -> Event:
+        if not self._handle.events:
+            self._handle.dispatch()
+        while not self._handle.events:
+            await in_thread(self._handle.dispatch, CS_DISPATCH_ONE)
+        match self._handle.events.pop(0):
+            case ("message", *_, data):
+                return MessageEvent(data)
+            case ("totem", ring, *_):
+                return TotemEvent(ring)
+            case ("confchg", _group, _members, joined, left):
+                return ConfchgEvent(_reasons_by_address(joined), _reasons_by_address(left))
+            case event:
+                raise AssertionError(f"unexpected event from libcpg: {event}")
 
 
-class Real:
-    """Three corosyncs."""
+def _reasons_by_address(changes: list[tuple[int, int, int]]) -> dict[tuple[int, int], int]:
+    return {(node, pid): reason for node, pid, reason in changes}
+
+
+class RealWorld:
+    """Three real corosync daemons."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
 
     @contextlib.asynccontextmanager
-    async def connect(self, node: int) -> AsyncIterator[Connected]:
-        with self._cluster[node].namespace():
-            if node != 2:
-                cpg = await Cpg.initialize(deliver_initial_totem_conf=True)
-            else:
-                c = CCpg()
-        if node != 2:
-            async with ours(cpg) as member:
-                yield member
+    async def connect(self, node: int) -> AsyncIterator[GroupClient]:
+        if node == C_MEMBER_NODE:
+            with self._cluster[node].namespace():
+                handle = CCpg()
+            with handle:
+                assert handle.join(GROUP.encode()) == CS_OK
+                yield CMember(handle)
         else:
-            with c:
-                assert c.join(GROUP.encode()) == CS_OK
-                yield CMember(c)
+            with self._cluster[node].namespace():
+                cpg = await Cpg.initialize(deliver_initial_totem_conf=True)
+            async with python_member(cpg) as member:
+                yield member
 
-    def cut(self, alone: int) -> None:
-        self._cluster.isolate(alone)
+    def isolate(self, node: int) -> None:
+        self._cluster.isolate(node)
 
     def heal(self) -> None:
         self._cluster.heal()
@@ -105,15 +112,15 @@ class Real:
         self._cluster[node].start()
         await self._cluster[node].until_ready()
 
-    async def pass_time(self) -> None:
-        """Time passes by itself."""
+    async def deliver_messages(self) -> None:
+        """Do nothing, because real daemons deliver messages on their own."""
 
-    async def meet(self) -> None:
+    async def wait_for_single_ring(self) -> None:
         await self._cluster.until_agreed()
 
 
-class Simulated:
-    """The simulated cluster, whose time passes only here."""
+class SimulatedWorld:
+    """The simulated cluster, whose virtual time only advances when we let it settle."""
 
     def __init__(self, cluster: SimulatedCluster) -> None:
         self._cluster = cluster
@@ -121,25 +128,25 @@ class Simulated:
         self.heal = cluster.heal
 
     @contextlib.asynccontextmanager
-    async def connect(self, node: int) -> AsyncIterator[Connected]:
+    async def connect(self, node: int) -> AsyncIterator[GroupClient]:
         cpg = await Cpg.initialize(address=self._cluster.address(node), deliver_initial_totem_conf=True)
-        async with ours(cpg) as member:
+        async with python_member(cpg) as member:
             self._cluster.settle()
             yield member
 
-    def cut(self, alone: int) -> None:
-        self._cluster.partition({alone})
+    def isolate(self, node: int) -> None:
+        self._cluster.partition({node})
 
     async def start(self, node: int) -> None:
         self._cluster.up(node)
         self._cluster.settle()
 
-    async def pass_time(self) -> None:
-        # Once the nodes have synchronised, the daemon takes the requests that have waited for that.
+    async def deliver_messages(self) -> None:
+        # Once the nodes have synchronized, the daemon handles the requests that were waiting.
         await trio.testing.wait_all_tasks_blocked()
         while not self._cluster.model.is_settled:
             self._cluster.settle()
             await trio.testing.wait_all_tasks_blocked()
 
-    async def meet(self) -> None:
+    async def wait_for_single_ring(self) -> None:
         self._cluster.settle()

@@ -1,4 +1,4 @@
-"""All members of a group see one history, on three real nodes and on the simulated cluster."""
+"""The members of a cpg group receive consistent events, on three real nodes and on the simulator."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.conftest import StartCluster
 from votequorum_ipc.cluster import Latency
 from votequorum_ipc.testing import simulated_cluster
 
-from .clusters import Real, Simulated
+from .clusters import RealWorld, SimulatedWorld
 from .history import run
 
 
@@ -23,16 +23,16 @@ from .history import run
 async def test_real_cpg_members_see_same_events(
     start_cluster: StartCluster, transport: Literal["shm", "socket"]
 ) -> None:
-    world = Real(start_cluster(Config(nodes=three_nodes(), transport=transport)))
+    world = RealWorld(start_cluster(Config(nodes=three_nodes(), transport=transport)))
     with trio.fail_after(120):
         await run(world, seed=5, burst=50, messages=1000, lossy_merges=True)
 
 
 @pytest.mark.extended
 @pytest.mark.parametrize(
-    "seed", [*range(5), *(pytest.param(each, marks=pytest.mark.thorough) for each in range(5, 12))]
+    "seed", [*range(5), *(pytest.param(seed, marks=pytest.mark.thorough) for seed in range(5, 12))]
 )
 async def test_simulated_cpg_members_see_same_events(seed: int) -> None:
     async with simulated_cluster(3, latency=Latency(seed=seed)) as cluster:
         with trio.fail_after(60):
-            await run(Simulated(cluster), seed, burst=5, messages=300)
+            await run(SimulatedWorld(cluster), seed, burst=5, messages=300)
