@@ -123,6 +123,13 @@ async def test_get_node_addrs_returns_each_link(two_links):
         assert await cfg.get_node_addrs(2) == [IPv4Address("192.0.2.2"), IPv6Address("2001:db8::2")]
 
 
+async def test_get_node_addrs_trusts_family_of_first_link():
+    """This IPv6 address has the same bytes as a padded IPv4 address."""
+    config = ClusterConfig((NodeConfig(2, addresses=("2001:db8::",)),))
+    async with simulated_cluster(config=config) as cluster, Cfg.initialize(address=cluster.address(2)) as cfg:
+        assert await cfg.get_node_addrs(2) == [IPv6Address("2001:db8::")]
+
+
 async def test_node_status_get_describes_links(two_links):
     two_links.link(1, 2, 0, mtu=1200)
     two_links.link(1, 2, 1, connected=False)

@@ -107,6 +107,12 @@ async def test_get(cmap):
         await cmap.get("example.missing")
 
 
+@pytest.mark.parametrize("key", ["", "k" * 256], ids=["empty", "too_long"])
+async def test_get_rejects_invalid_key(cmap, key):
+    with pytest.raises(InvalidParam, match="key name must be 1 to 255 bytes"):
+        await cmap.get(key)
+
+
 async def test_get_typed(cmap):
     assert await cmap.get_typed("nodelist.node.2.nodeid") == TypedValue(ValueType.UINT32, 3)
 
@@ -216,6 +222,14 @@ async def test_track_add_with_prefix(cmap, prefix, keys):
     await cmap.set("other.b", "x")
     await cmap.set("example.a", "x")
     assert [event.key for event in delivered(cmap)] == keys
+
+
+async def test_event_names_its_tracker(cmap):
+    first = await cmap.track_add("example.a", TrackType.ADD)
+    second = await cmap.track_add("example.b", TrackType.ADD)
+    await cmap.set("example.b", "x")
+    await cmap.set("example.a", "x")
+    assert [event.track for event in delivered(cmap)] == [second, first]
 
 
 async def test_track_delete_removes_one_tracker(cmap):
@@ -456,6 +470,15 @@ async def test_key_may_be_userstring():
 # --- more on tracking ---
 
 
+async def test_event_holds_two_longest_values(cmap):
+    old = b"a" * cmap_module.VALUE_MAXLEN
+    new = b"b" * cmap_module.VALUE_MAXLEN
+    await cmap.set("example.key", old)
+    await cmap.track_add("example.key", TrackType.MODIFY)
+    await cmap.set("example.key", new)
+    assert [(event.old, event.new) for event in delivered(cmap)] == [(old, new)]
+
+
 @all_backends()
 async def test_cmap_changes_arrive_as_events(any_daemon: AnyDaemon) -> None:
     async with await Cmap.initialize() as cmap, await Votequorum.initialize() as votequorum:
@@ -537,10 +560,13 @@ async def test_cancelled_tracker_deletion_can_be_retried(any_shm_daemon):
 
 
 async def test_keys_deletes_its_iterator(cmap, monkeypatch):
-    requests = record_requests(monkeypatch, CmapService, wire.ITER_FINALIZE)
-    await cmap.keys("totem.")
+    await cmap.keys("totem.")  # The daemon's next handle is no longer its first.
     await cmap.get("totem.version")  # `keys` doesn't wait for the response to its last request.
-    assert len(requests) == 1
+    steps = record_requests(monkeypatch, CmapService, wire.ITER_NEXT)
+    deletions = record_requests(monkeypatch, CmapService, wire.ITER_FINALIZE)
+    await cmap.keys("totem.")
+    await cmap.get("totem.version")
+    assert [request.iter_handle for request in deletions] == [steps[0].iter_handle]
 
 
 async def test_listing_too_many_keys_raises(monkeypatch: pytest.MonkeyPatch) -> None:

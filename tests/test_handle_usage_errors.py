@@ -7,7 +7,7 @@ import contextlib
 import pytest
 
 from harness.backends import TASKS, all_backends, settled, task_group
-from harness.daemon import Daemon
+from tests.conftest import AnyDaemon
 from votequorum_ipc import (
     Cfg,
     Cmap,
@@ -49,7 +49,7 @@ def test_instantiating_blocking_client_directly_raises(cls: type) -> None:
 
 
 @all_backends()
-async def test_wrong_argument_type_gets_a_helpful_message(shm_daemon: Daemon) -> None:
+async def test_wrong_argument_type_gets_a_helpful_message(any_shm_daemon: AnyDaemon) -> None:
     async with await Votequorum.initialize() as handle:
         with pytest.warns(UserWarning, match=r"trackstart\(flags=TrackFlags\.CHANGES\)"):
             await handle.trackstart(TrackFlags.CHANGES)
@@ -60,7 +60,7 @@ async def test_wrong_argument_type_gets_a_helpful_message(shm_daemon: Daemon) ->
 
 
 @all_backends()
-async def test_iterating_before_trackstart_warns(shm_daemon: Daemon) -> None:
+async def test_iterating_before_trackstart_warns(any_shm_daemon: AnyDaemon) -> None:
     async with await Votequorum.initialize() as handle:
         with (
             pytest.warns(UserWarning, match="no events are sent before trackstart"),

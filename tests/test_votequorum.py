@@ -487,6 +487,12 @@ async def test_device_name_may_have_1_to_254_bytes(pair, name):
     assert (await vq.getinfo()).qdevice_name == name
 
 
+async def test_device_name_must_be_a_string(pair):
+    vq = await pair.connect(2)
+    with pytest.raises(InvalidParam, match="device name must be a str, got b'disk'"):
+        await vq.qdevice_register(b"disk")
+
+
 async def test_extra_info_size_is_measured_in_bytes(any_shm_daemon):
     async with Votequorum.initialize() as vq:
         with pytest.raises(InvalidParam, match="at most 4096 bytes, got 4100"):
