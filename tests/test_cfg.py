@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import re
+import socket
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Address, IPv6Address
 
@@ -32,6 +33,7 @@ from votequorum_ipc import (
     FailedOperation,
     InvalidParam,
     Library,
+    MessageError,
     NodeState,
     NotExist,
     NotSupported,
@@ -361,6 +363,28 @@ async def test_client_reports_local_node_id_and_address(any_daemon: AnyDaemon) -
         assert await cfg.local_get() == 1
         assert [str(address) for address in await cfg.get_node_addrs(0)] == ["127.0.0.1"]
         assert await cfg.get_node_addrs(1) == await cfg.get_node_addrs(0)
+
+
+@pytest.mark.parametrize(
+    ("family", "count", "reason"),
+    [(99, 1, "unknown family 99"), (socket.AF_INET, 2, "2 addresses do not fit")],
+)
+async def test_malformed_addresses_are_rejected(cfg, monkeypatch, family, count, reason):
+    response = wire.GET_NODE_ADDRS_RESPONSE.encode(
+        family=family, num_addrs=count, addrs=bytes(wire.ADDRESS_LENGTH)
+    )
+    respond_with(monkeypatch, CfgService, wire.GET_NODE_ADDRS, response)
+    with pytest.raises(MessageError, match=reason):
+        await cfg.get_node_addrs(3)
+
+
+async def test_too_many_interfaces_are_rejected(cfg, monkeypatch):
+    response = wire.RINGSTATUSGET_RESPONSE.encode(
+        interface_count=17, interfaces=bytes(wire.INTERFACES.sizeof())
+    )
+    respond_with(monkeypatch, CfgService, wire.RINGSTATUSGET, response)
+    with pytest.raises(MessageError, match="at most 16 interfaces, got 17"):
+        await cfg.ring_status_get()
 
 
 async def test_link_status_matches_cfgtool(

@@ -17,7 +17,7 @@ from harness.daemon import Daemon
 from harness.waiting import DEADLINE
 from tests.conftest import AnyDaemon
 from tests.daemon.events import delivered
-from tests.daemon.routes import record_requests
+from tests.daemon.routes import record_requests, respond_with
 from tests.support import both_transports, give_many_votes
 from votequorum_ipc import (
     Access,
@@ -335,6 +335,13 @@ async def test_array_value_is_stored_as_raw_bytes(any_shm_daemon, kind):
         await cmap.delete("example.key")
         with pytest.raises(InvalidParam, match="at most 16384 bytes, got 16400"):
             await cmap.set("example.key", words * 1025, kind)
+
+
+async def test_truncated_value_is_rejected(cmap, monkeypatch):
+    response = wire.GET_RESPONSE.encode(value_len=5, type=ValueType.BINARY, value=b"four")
+    respond_with(monkeypatch, CmapService, wire.GET, response)
+    with pytest.raises(MessageError, match="length 5 exceeds the 4 bytes received"):
+        await cmap.get("example.key")
 
 
 async def test_set_rejects_float_out_of_range(any_shm_daemon):
