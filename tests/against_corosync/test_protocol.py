@@ -22,6 +22,7 @@ from harness.daemon import Daemon
 from harness.host import abstract_address
 from harness.waiting import eventually
 from tests.conftest import StartCluster, StartDaemon
+from tests.daemon.hostile import GETINFO
 from votequorum_ipc.errors import CsErrorCode
 from votequorum_ipc.ring.buffer import Ring
 from votequorum_ipc.wire import reply_error
@@ -36,7 +37,6 @@ from votequorum_ipc.wire.setup import (
     SEM_T_SIZE,
 )
 
-GETINFO = wire.GETINFO.encode(nodeid=0)
 ID, SIZE = struct.Struct("=i"), struct.Struct("=8xi")
 EXTRA_INFO_IDS = (wire.QDEVICE_SET_EXTRA_INFO.id, wire.QDEVICE_GET_EXTRA_INFO.id)
 DEVICE_VOTES = 256

@@ -11,7 +11,7 @@ import contextlib
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import Any, Literal, NamedTuple
+from typing import Any, NamedTuple
 
 import pytest
 import trio
@@ -25,10 +25,10 @@ from tests.against_corosync.simulator import as_model, served
 from tests.conftest import StartCluster, StartDaemon
 from tests.daemon.events import delivered
 from votequorum_ipc import CsError, Quorum, RingId, TrackFlags, Votequorum
+from votequorum_ipc.types import TransportName
 
 pytestmark = pytest.mark.extended
 
-Transport = Literal["shm", "socket"]
 Call = Callable[["NodeHandles"], Awaitable[Any]]
 CallFactory = Callable[[random.Random], Call]
 
@@ -239,7 +239,7 @@ async def test_single_simulated_node_matches_corosync(
     start_daemon: StartDaemon, host: Host, seed: int
 ) -> None:
     config, factories = CONFIGS[seed % len(CONFIGS)]
-    transport: Transport = "shm" if seed % 2 else "socket"
+    transport: TransportName = "shm" if seed % 2 else "socket"
     daemon = start_daemon(config)
     async with served(as_model(config), transport, up=(1,)):
         simulated = await NodeHandles.connect()

@@ -26,7 +26,6 @@ from votequorum_ipc.daemon import (
     limits,
     open_server,
 )
-from votequorum_ipc.daemon.server import TRANSPORTS
 from votequorum_ipc.daemon.service import REFUSED, status
 from votequorum_ipc.ipc import connect
 from votequorum_ipc.ipc.handshake import set_up
@@ -60,12 +59,6 @@ def message(size: int, fill: int = 0) -> bytes:
     """A well-formed message of this size."""
     header = struct.pack("=i4xi4xi4x", 3, size, 1)
     return header + bytes([fill]) * (size - len(header))
-
-
-@pytest.fixture(params=TRANSPORTS)
-def transport(request: pytest.FixtureRequest) -> TransportName:
-    name: TransportName = request.param
-    return name
 
 
 @pytest.fixture

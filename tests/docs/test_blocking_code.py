@@ -15,7 +15,6 @@ from harness.markdown import code_blocks
 from harness.waiting import DEADLINE, eventually_async
 from tests.cli.command import ENVIRONMENT
 from votequorum_ipc import run_while_quorate
-from votequorum_ipc.testing import simulated_cluster_in_thread
 
 PAGE = (ROOT / "docs" / "library" / "run-while-quorate.md").read_text()
 [RECIPE] = [code for code in code_blocks(PAGE, "python") if "to_thread" in code]
@@ -32,12 +31,6 @@ def job(stop):
 """
 
 
-@pytest.fixture
-def cluster():
-    with simulated_cluster_in_thread(nodes=3) as cluster:
-        yield cluster
-
-
 def start(program, cluster, stop_within):
     argv = [sys.executable, "-u", "-c", program + MAIN, cluster.address(1), str(stop_within)]
     return subprocess.Popen(
@@ -46,31 +39,31 @@ def start(program, cluster, stop_within):
 
 
 @pytest.mark.slow
-def test_job_stops_without_quorum(cluster):
-    with start(RECIPE, cluster, DEADLINE) as process:
+def test_job_stops_without_quorum(threaded_cluster):
+    with start(RECIPE, threaded_cluster, DEADLINE) as process:
         try:
             assert "working\n" in process.stdout
-            cluster.partition({1}, {2, 3})
+            threaded_cluster.partition({1}, {2, 3})
             assert any(line.startswith("waits: no quorum") for line in process.stdout)
-            cluster.heal()
+            threaded_cluster.heal()
             assert "working\n" in process.stdout
         finally:
             process.kill()
 
 
 @pytest.mark.slow
-def test_stubborn_job_is_killed(cluster):
-    with start(RECIPE + STUBBORN_JOB, cluster, 0.1) as process:
+def test_stubborn_job_is_killed(threaded_cluster):
+    with start(RECIPE + STUBBORN_JOB, threaded_cluster, 0.1) as process:
         try:
             assert "working\n" in process.stdout
-            cluster.partition({1}, {2, 3})
+            threaded_cluster.partition({1}, {2, 3})
             assert process.wait(DEADLINE) == -signal.SIGKILL
         finally:
             process.kill()
 
 
 @pytest.mark.parametrize("cancel_all", [False, True])
-def test_second_cancellation_waits_for_job(cluster, cancel_all):
+def test_second_cancellation_waits_for_job(threaded_cluster, cancel_all):
     """`asyncio.run` cancels all tasks when it exits."""
     namespace = {}
     exec(RECIPE, namespace)
@@ -84,11 +77,11 @@ def test_second_cancellation_waits_for_job(cluster, cancel_all):
 
     async def main():
         namespace["job"] = slow_job
-        work = run_while_quorate(namespace["work"], address=cluster.address(1), watchdog=False)
+        work = run_while_quorate(namespace["work"], address=threaded_cluster.address(1), watchdog=False)
         service = asyncio.create_task(work)
         try:
             await eventually_async(started.is_set)
-            cluster.partition({1}, {2, 3})
+            threaded_cluster.partition({1}, {2, 3})
             await eventually_async(stopping.is_set)
             service.cancel()
             if cancel_all:
@@ -105,7 +98,7 @@ def test_second_cancellation_waits_for_job(cluster, cancel_all):
 
 
 @pytest.mark.parametrize("job_fails", [False, True])
-def test_job_ends_during_cancellation(cluster, job_fails):
+def test_job_ends_during_cancellation(threaded_cluster, job_fails):
     """Ctrl-C cancels the service, and can also end the job by killing its child process."""
     namespace = {}
     exec(RECIPE, namespace)
@@ -114,7 +107,7 @@ def test_job_ends_during_cancellation(cluster, job_fails):
         loop = asyncio.get_running_loop()
         # The test completes this future, because a thread can't be made to end in a given turn of the loop.
         job = loop.create_future()
-        work = run_while_quorate(namespace["work"], address=cluster.address(1), watchdog=False)
+        work = run_while_quorate(namespace["work"], address=threaded_cluster.address(1), watchdog=False)
         with mock.patch.object(loop, "run_in_executor", return_value=job) as run_in_executor:
             service = asyncio.create_task(work)
             await eventually_async(lambda: run_in_executor.called)

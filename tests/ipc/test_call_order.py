@@ -8,7 +8,7 @@ from functools import partial
 
 import pytest
 
-from harness.backends import TASKS, all_backends, fail_after, settled, task_group
+from harness.backends import fail_after, settled, task_group, with_tasks
 from harness.config import Config, Device
 from harness.waiting import DEADLINE, eventually
 from tests.cpg_members import WHOLE, member
@@ -39,8 +39,6 @@ FRAGMENTED_SIZE = WHOLE + 1
 """The size of the smallest message that is sent in fragments."""
 
 FLOW_CONTROL_OFF = 0
-
-with_tasks = all_backends(without={"blocking": TASKS})
 
 
 def transport_of(cpg):

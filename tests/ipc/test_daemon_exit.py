@@ -6,7 +6,6 @@ import os
 import signal
 from collections.abc import Callable
 from pathlib import Path
-from typing import Literal
 
 import pytest
 import trio
@@ -21,8 +20,8 @@ from tests.support import assert_no_leaks, error_code_of, give_many_votes, wait_
 from votequorum_ipc import CsErrorCode, ExpectedVotesNotification, Library, TrackFlags, Votequorum
 from votequorum_ipc.blocking import Votequorum as BlockingVotequorum
 from votequorum_ipc.testing import SimulatedCluster, simulated_cluster, simulated_cluster_in_process
+from votequorum_ipc.types import TransportName
 
-Transport = Literal["shm", "socket"]
 LIBRARY = int(CsErrorCode.LIBRARY)
 
 
@@ -34,12 +33,6 @@ def crash(daemon: Daemon) -> None:
 
 
 EXITS = {"killed": Daemon.kill, "stopped": Daemon.stop, "crashed": crash}
-
-
-@pytest.fixture(params=["shm", "socket"])
-def transport(request: pytest.FixtureRequest) -> Transport:
-    name: Transport = request.param
-    return name
 
 
 EVENT_WAITERS = 3
@@ -83,7 +76,7 @@ class Clients:
 
 @pytest.mark.parametrize("exit_kind", EXITS)
 async def test_calls_raise_when_daemon_exits(
-    start_daemon: StartDaemon, transport: Transport, exit_kind: str
+    start_daemon: StartDaemon, transport: TransportName, exit_kind: str
 ) -> None:
     """This covers idle handles, calls in flight and queued events, and checks for leaks."""
     daemon = start_daemon(Config(transport=transport))
@@ -113,7 +106,7 @@ async def test_calls_raise_when_daemon_exits(
         await eventually_async(lambda: not list(Path("/dev/shm").glob(f"qb-{pid}-{os.getpid()}-*")))
 
 
-async def test_gc_removes_files_of_dead_daemon(start_daemon: StartDaemon, transport: Transport) -> None:
+async def test_gc_removes_files_of_dead_daemon(start_daemon: StartDaemon, transport: TransportName) -> None:
     """An unclosed handle removes the files when it is garbage collected."""
     daemon = start_daemon(Config(transport=transport))
     with assert_no_leaks(), daemon.namespace():
@@ -138,7 +131,7 @@ async def test_shm_files_are_removed_if_daemon_is_zombie() -> None:
         assert not list(Path("/dev/shm").glob(f"qb-{pid}-*"))
 
 
-async def test_call_to_frozen_daemon_times_out(start_daemon: StartDaemon, transport: Transport) -> None:
+async def test_call_to_frozen_daemon_times_out(start_daemon: StartDaemon, transport: TransportName) -> None:
     daemon = start_daemon(Config(transport=transport))
     with daemon.namespace():
         async with await Votequorum.initialize() as handle:
@@ -162,7 +155,7 @@ def stop_simulated_node(cluster: SimulatedCluster, exit_kind: str) -> None:
 
 
 @pytest.mark.parametrize("exit_kind", ["killed", "stopped"])
-async def test_calls_raise_when_simulator_exits(transport: Transport, exit_kind: str) -> None:
+async def test_calls_raise_when_simulator_exits(transport: TransportName, exit_kind: str) -> None:
     with assert_no_leaks():
         async with simulated_cluster(1, transport=transport) as cluster:
             handles = [await cluster.connect(1) for _ in range(3)]
@@ -182,7 +175,7 @@ async def test_calls_raise_when_simulator_exits(transport: Transport, exit_kind:
             await clients.close()
 
 
-def test_dead_daemon_causes_no_sigpipe(start_daemon: StartDaemon, transport: Transport) -> None:
+def test_dead_daemon_causes_no_sigpipe(start_daemon: StartDaemon, transport: TransportName) -> None:
     daemon = start_daemon(Config(transport=transport))
 
     def call_after_daemon_exit() -> None:

@@ -17,6 +17,7 @@ from hypothesis import strategies as st
 from harness.backends import all_backends
 from harness.daemon import Daemon
 from harness.waiting import DEADLINE, eventually_async
+from tests.qdevice.support import NONE
 from votequorum_ipc import Cfg, Cmap, Cpg, Quorum, Votequorum
 from votequorum_ipc._util.kernel import boottime
 from votequorum_ipc.errors import Access, InvalidParam, NotSupported
@@ -233,9 +234,6 @@ def test_invalid_lock_name_is_rejected() -> None:
 def test_infinite_stop_timeout_is_rejected() -> None:
     with pytest.raises(InvalidParam, match="wait forever"):
         LockPermit("web", stop_within=math.inf)
-
-
-NONE = InfoFlags(0)
 
 
 TERMS = st.builds(Terms, *[st.floats(0, 1e6)] * 3)

@@ -17,7 +17,7 @@ from unittest import mock
 
 import pytest
 
-from harness.backends import TASKS, all_backends, task_group
+from harness.backends import in_each_loop, task_group
 from harness.waiting import DEADLINE, eventually_async
 from tests.cli.command import ENVIRONMENT
 from tests.running.support import shorten_timeouts
@@ -26,20 +26,12 @@ from votequorum_ipc._runtime.backend import move_on_after, shielded, sleep
 from votequorum_ipc.node.failover import FailoverTimes
 from votequorum_ipc.running import coroutine
 from votequorum_ipc.running.rules import Contender
-from votequorum_ipc.testing import SimulatedClusterProxy, simulated_cluster_in_thread
-
-in_each_loop = all_backends(without={"blocking": TASKS}, uvloop=True)
-
-
-@pytest.fixture
-def cluster() -> Iterator[SimulatedClusterProxy]:
-    with simulated_cluster_in_thread(nodes=3) as cluster:
-        yield cluster
+from votequorum_ipc.testing import SimulatedClusterProxy
 
 
 @in_each_loop
 async def test_task_restarts_only_after_its_cleanup(
-    cluster: SimulatedClusterProxy, caplog: pytest.LogCaptureFixture
+    threaded_cluster: SimulatedClusterProxy, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO, "votequorum_ipc.running")
     seen: list[str] = []
@@ -48,32 +40,32 @@ async def test_task_restarts_only_after_its_cleanup(
         seen.append("starts")
         if len(seen) == last:
             return "done"
-        cluster.partition({1}, {2, 3})
+        threaded_cluster.partition({1}, {2, 3})
         try:
             await sleep(DEADLINE)
         finally:
-            cluster.heal()
+            threaded_cluster.heal()
             await shielded(0.05, sleep, DEADLINE)
             seen.append("stops")
         return "not cancelled"
 
-    assert await run_while_quorate(work, 5, address=cluster.address(1)) == "done"
+    assert await run_while_quorate(work, 5, address=threaded_cluster.address(1)) == "done"
     assert seen == ["starts", "stops", "starts", "stops", "starts"]
     decisions = [message.partition(":")[0] for message in caplog.messages]
     assert [each for each in decisions if each != "waits"] == ["starts", "stops", "starts", "stops", "starts"]
 
 
 @in_each_loop
-async def test_exception_from_task_is_propagated(cluster: SimulatedClusterProxy) -> None:
+async def test_exception_from_task_is_propagated(threaded_cluster: SimulatedClusterProxy) -> None:
     async def work() -> None:
         raise LookupError("mine")
 
     with pytest.raises(LookupError, match="mine"):
-        await run_while_quorate(work, address=cluster.address(1))
+        await run_while_quorate(work, address=threaded_cluster.address(1))
 
 
 @in_each_loop
-async def test_cancellation_stops_the_task(cluster: SimulatedClusterProxy) -> None:
+async def test_cancellation_stops_the_task(threaded_cluster: SimulatedClusterProxy) -> None:
     ended = False
 
     async def work() -> None:
@@ -85,13 +77,13 @@ async def test_cancellation_stops_the_task(cluster: SimulatedClusterProxy) -> No
             ended = True
 
     async with task_group() as group:
-        group.start(functools.partial(run_while_quorate, work, address=cluster.address(1)))
+        group.start(functools.partial(run_while_quorate, work, address=threaded_cluster.address(1)))
     assert ended
 
 
 @in_each_loop
 async def test_only_one_node_runs_at_a_time_with_lock(
-    cluster: SimulatedClusterProxy, lock_clock, monkeypatch: pytest.MonkeyPatch
+    threaded_cluster: SimulatedClusterProxy, lock_clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     running, seen = False, []
     contenders: list[Contender] = []
@@ -113,7 +105,12 @@ async def test_only_one_node_runs_at_a_time_with_lock(
 
     async with task_group() as group:
         for node in (1, 2):
-            options = {"lock": "web", "stop_within": 0.1, "watchdog": False, "address": cluster.address(node)}
+            options = {
+                "lock": "web",
+                "stop_within": 0.1,
+                "watchdog": False,
+                "address": threaded_cluster.address(node),
+            }
             group.start(functools.partial(run_while_quorate, work, node, **options))
         # Skip the quiet period once both have joined, so that they compete for the lock.
         await eventually_async(lambda: [each.quorate for each in contenders] == [True, True])
@@ -123,7 +120,7 @@ async def test_only_one_node_runs_at_a_time_with_lock(
 
 @in_each_loop
 async def test_cancelled_holder_keeps_error(
-    cluster: SimulatedClusterProxy, lock_clock, monkeypatch: pytest.MonkeyPatch
+    threaded_cluster: SimulatedClusterProxy, lock_clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The cancellation is pending while the lock is being released."""
     contenders: list[Contender] = []
@@ -137,7 +134,12 @@ async def test_cancelled_holder_keeps_error(
         lock_clock.jump(2 * DEADLINE)
 
     async def run() -> None:
-        options = {"lock": "web", "stop_within": 0.1, "watchdog": False, "address": cluster.address(1)}
+        options = {
+            "lock": "web",
+            "stop_within": 0.1,
+            "watchdog": False,
+            "address": threaded_cluster.address(1),
+        }
         with pytest.raises(LookupError, match="mine"), move_on_after(DEADLINE) as scope:
             await run_while_quorate(work, scope, **options)
 
@@ -152,7 +154,7 @@ async def test_cancelled_holder_keeps_error(
         await skip_quiet_period()
 
 
-def test_task_is_restarted_even_if_it_swallows_cancel(cluster: SimulatedClusterProxy) -> None:
+def test_task_is_restarted_even_if_it_swallows_cancel(threaded_cluster: SimulatedClusterProxy) -> None:
     """Many asyncio programs catch `CancelledError` without re-raising it."""
     starts = 0
 
@@ -160,14 +162,14 @@ def test_task_is_restarted_even_if_it_swallows_cancel(cluster: SimulatedClusterP
         nonlocal starts
         starts += 1
         if starts == 1:
-            cluster.partition({1}, {2, 3})
+            threaded_cluster.partition({1}, {2, 3})
             try:
                 await asyncio.sleep(DEADLINE)
             except asyncio.CancelledError:
-                cluster.heal()
+                threaded_cluster.heal()
         return starts
 
-    assert asyncio.run(run_while_quorate(work, address=cluster.address(1))) == 2
+    assert asyncio.run(run_while_quorate(work, address=threaded_cluster.address(1))) == 2
 
 
 HELD_KILL_TIMER = """
@@ -237,20 +239,20 @@ def test_watchdog_prints_traceback_before_sigkill(monkeypatch: pytest.MonkeyPatc
 
 
 def test_process_is_killed_if_task_ignores_cancellation(
-    cluster: SimulatedClusterProxy,
+    threaded_cluster: SimulatedClusterProxy,
 ) -> None:
     """Work that ignores cancellation is killed, after a traceback has been printed."""
-    program = [sys.executable, "-c", IGNORES_CANCELLATION, cluster.address(1)]
+    program = [sys.executable, "-c", IGNORES_CANCELLATION, threaded_cluster.address(1)]
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
     with subprocess.Popen(program, env=ENVIRONMENT, text=True, **pipes) as process:
         assert process.stdout
         process.stdout.readline()
-        cluster.partition({1}, {2, 3})
+        threaded_cluster.partition({1}, {2, 3})
         assert_killed_after_printing(process, "most recent call first")
 
 
 def test_watchdog_kills_process_if_event_loop_hangs(
-    cluster: SimulatedClusterProxy,
+    threaded_cluster: SimulatedClusterProxy,
 ) -> None:
     """Without the watchdog, the process keeps running.
 
@@ -259,13 +261,13 @@ def test_watchdog_kills_process_if_event_loop_hangs(
 
     @contextlib.contextmanager
     def blocked(mode: str) -> Iterator[subprocess.Popen[str]]:
-        program = [sys.executable, "-c", BLOCKS, cluster.address(1), mode]
+        program = [sys.executable, "-c", BLOCKS, threaded_cluster.address(1), mode]
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
         with subprocess.Popen(program, env=ENVIRONMENT, text=True, **pipes) as process:
             assert process.stdout.readline() == "blocks\n"
             yield process
 
-    shorten_timeouts(cluster)
+    shorten_timeouts(threaded_cluster)
     with blocked("no watchdog") as unguarded, blocked("watchdog") as guarded:
         assert_killed_after_printing(guarded, 'File "<string>", line 7 in work')
         assert unguarded.poll() is None
@@ -280,18 +282,20 @@ def test_watchdog_kills_process_if_event_loop_hangs(
         ({"lock": 5}, "lock must be a str"),
     ],
 )
-async def test_invalid_argument_is_rejected(options: dict[str, Any], complaint: str) -> None:
+async def test_invalid_argument_is_rejected(
+    options: dict[str, Any], complaint: str, unused_address: str
+) -> None:
     with pytest.raises(InvalidParam, match=complaint):
-        await run_while_quorate(sleep, 0, **options)
+        await run_while_quorate(sleep, 0, address=unused_address, **options)
 
 
-async def test_passing_coroutine_instead_of_function_raises() -> None:
+async def test_passing_coroutine_instead_of_function_raises(unused_address: str) -> None:
     with contextlib.closing(sleep(0)) as called, pytest.raises(TypeError, match="without calling it"):
-        await run_while_quorate(called)  # type: ignore[arg-type]
+        await run_while_quorate(called, address=unused_address)  # type: ignore[arg-type]
 
 
 async def test_raises_if_watchdog_timer_is_unavailable(
-    cluster: SimulatedClusterProxy, monkeypatch: pytest.MonkeyPatch
+    threaded_cluster: SimulatedClusterProxy, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def denied(signum: int) -> None:
         raise OSError(errno.ENOSYS, "Function not implemented")
@@ -301,5 +305,5 @@ async def test_raises_if_watchdog_timer_is_unavailable(
 
     monkeypatch.setattr("votequorum_ipc.running.coroutine.KillTimer", denied)
     with pytest.raises(OSError, match="or pass watchdog=False"):
-        await run_while_quorate(work, address=cluster.address(1))
-    assert await run_while_quorate(work, address=cluster.address(1), watchdog=False) == "done"
+        await run_while_quorate(work, address=threaded_cluster.address(1))
+    assert await run_while_quorate(work, address=threaded_cluster.address(1), watchdog=False) == "done"

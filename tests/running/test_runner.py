@@ -6,7 +6,7 @@ import math
 
 import pytest
 
-from harness.backends import TASKS, all_backends
+from harness.backends import with_tasks
 from harness.waiting import DEADLINE
 from votequorum_ipc._runtime.backend import move_on_after, sleep
 from votequorum_ipc._util.kernel import boottime
@@ -64,9 +64,6 @@ class ScriptedPermit:
         return await run_permitted(self, work, lambda _when: None, self.announce)
 
 
-in_each_loop = all_backends(without={"blocking": TASKS})
-
-
 @pytest.fixture
 def near_deadline(monkeypatch: pytest.MonkeyPatch) -> float:
     """Return a deadline that can't pass before the work starts, however long this process is delayed.
@@ -77,42 +74,42 @@ def near_deadline(monkeypatch: pytest.MonkeyPatch) -> float:
     return 0.2
 
 
-@in_each_loop
+@with_tasks
 async def test_lock_is_released_after_each_run() -> None:
     permit = ScriptedPermit(NO, YES, YES, NO)
     assert await permit.run(None, "done") == "done"
     assert permit.heard == ["starts", "ended", "starts", "ended for good", "closed"]
 
 
-@in_each_loop
+@with_tasks
 async def test_task_is_cancelled_when_its_lock_expires(near_deadline: float) -> None:
     permit = ScriptedPermit(Permission(near_deadline, "for a moment"))
     assert await permit.run(None, "done") == "done"
     assert permit.heard == ["starts", "ended", "starts", "ended for good", "closed"]
 
 
-@in_each_loop
+@with_tasks
 async def test_task_is_not_started_with_an_expired_lease() -> None:
     permit = ScriptedPermit(Permission(boottime(), "late"))
     await permit.run("done")
     assert permit.heard == ["ended", "starts", "ended for good", "closed"]
 
 
-@in_each_loop
+@with_tasks
 async def test_user_function_is_restarted_after_interruption() -> None:
     permit = ScriptedPermit(YES)
     await permit.run(Interrupted(), "done")
     assert permit.heard == ["starts", "ended", "starts", "ended for good", "closed"]
 
 
-@in_each_loop
+@with_tasks
 async def test_log_shows_interruption_reason() -> None:
     permit = ScriptedPermit(YES)
     await permit.run(Interrupted("no renewal in time"), "done")
     assert permit.announced[1] == "stops: no renewal in time"
 
 
-@in_each_loop
+@with_tasks
 async def test_stop_reason_is_logged_if_corosync_hangs(near_deadline: float) -> None:
     permit = ScriptedPermit(Permission(near_deadline, "yes"))
     await permit.run(None, "done")
@@ -121,7 +118,7 @@ async def test_stop_reason_is_logged_if_corosync_hangs(near_deadline: float) -> 
     assert permit.announced[:2] == ["starts: yes", f"stops: {silence}"]
 
 
-@in_each_loop
+@with_tasks
 async def test_log_shows_why_quorum_is_unknown(near_deadline: float) -> None:
     permit = ScriptedPermit(
         Permission(near_deadline, "yes"), Permission(near_deadline, "unknown", "it restarts")
@@ -131,7 +128,7 @@ async def test_log_shows_why_quorum_is_unknown(near_deadline: float) -> None:
     assert permit.announced[1:3] == ["continues: unknown: it restarts", f"stops: {doubt}"]
 
 
-@in_each_loop
+@with_tasks
 async def test_log_shows_latest_reason_for_stopping(near_deadline: float) -> None:
     """A change of detail is not logged, but it must not leave an outdated cause in the last message."""
     unknown = [Permission(near_deadline, "unknown", detail) for detail in ("it is slow", "it has crashed")]
@@ -140,7 +137,7 @@ async def test_log_shows_latest_reason_for_stopping(near_deadline: float) -> Non
     assert permit.announced[2].startswith("stops: unknown: it has crashed;")
 
 
-@in_each_loop
+@with_tasks
 async def test_lock_is_kept_if_task_cannot_be_stopped() -> None:
     """The work may still be running."""
     permit = ScriptedPermit(YES)
@@ -149,7 +146,7 @@ async def test_lock_is_kept_if_task_cannot_be_stopped() -> None:
     assert permit.heard == ["starts", "closed"]
 
 
-@in_each_loop
+@with_tasks
 @pytest.mark.parametrize(
     ("error", "heard"), [(StopFailed, ["closed"]), (LookupError, ["ended for good", "closed"])]
 )

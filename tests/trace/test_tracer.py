@@ -17,15 +17,13 @@ import pytest
 from harness.config import Config
 from harness.cref import CVotequorum
 from harness.host import ROOT
-from harness.skipping import skip_unavailable
+from harness.skipping import NOBODY, skip_unavailable
 from harness.waiting import DEADLINE, eventually
 from votequorum_ipc.trace.messages import SeenCall, SeenEvent, Trouble
 from votequorum_ipc.trace.tracer import Tracer
 from votequorum_ipc.wire.votequorum import GETINFO, QUORUM_NOTIFICATION, SETEXPECTED
 
 from .fake_connection import FakeConnection, connection_directory, until, with_layout
-
-NOBODY = 65534
 
 SHORT_LIVED_CLIENT = """
 import sys
