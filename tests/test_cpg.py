@@ -135,6 +135,15 @@ async def test_leave(cluster):
         assert delivered(cpg) == [CpgConfchg("group", (ON_NODE_2,), {}, {ON_NODE_3: CpgReason.LEAVE})]
 
 
+async def test_calls_after_leave_are_rejected(cluster):
+    async with member_on(cluster, 2) as cpg:
+        await cpg.leave()
+        with pytest.raises(NotExist, match="not in a group"):
+            await cpg.mcast(b"late")
+        with pytest.raises(NotExist, match="not in a group"):
+            await cpg.leave()
+
+
 async def test_membership_get(cluster):
     async with member_on(cluster, 1, "other") as cpg, member_on(cluster, 2), member_on(cluster, 3):
         assert await cpg.membership_get("group") == (ON_NODE_2, ON_NODE_3)

@@ -18,7 +18,7 @@ from harness.backends import TASKS, AsyncFixture, all_backends, fail_after, sett
 from harness.config import MANY_VOTES
 from harness.waiting import DEADLINE, eventually_async
 from tests.conftest import AnyDaemon
-from tests.daemon.routes import respond_with
+from tests.daemon.routes import record_requests, respond_with
 from tests.ipc.server_thread import response, threaded_server
 from tests.support import both_transports, wait_for_queued_events
 from votequorum_ipc import (
@@ -35,13 +35,20 @@ from votequorum_ipc import (
     Quorum,
     QuorumNotification,
     TrackFlags,
+    TrackType,
     TryAgain,
+    ValueType,
     Votequorum,
     blocking,
 )
 from votequorum_ipc._runtime.backend import checkpoint, current, move_on_after
 from votequorum_ipc.daemon.service import status
+from votequorum_ipc.daemon.services.cmap import CmapService
+from votequorum_ipc.daemon.services.cpg import CpgService
 from votequorum_ipc.daemon.services.votequorum import VotequorumService
+from votequorum_ipc.testing import simulated_cluster
+from votequorum_ipc.wire import cmap as cmap_wire
+from votequorum_ipc.wire import cpg as cpg_wire
 from votequorum_ipc.wire import votequorum as wire
 
 
@@ -79,6 +86,13 @@ async def test_second_finalize_raises_bad_handle(vq):
     await vq.finalize()
     with pytest.raises(BadHandle, match="already been finalized"):
         await vq.finalize()
+
+
+async def test_finalize_makes_last_calls(cluster, monkeypatch):
+    requests = record_requests(monkeypatch, CpgService, cpg_wire.FINALIZE)
+    cpg = await Cpg.initialize(address=cluster.address(2))
+    await cpg.finalize()
+    assert len(requests) == 1
 
 
 async def test_aclose_after_finalize_does_nothing(vq):
@@ -198,6 +212,15 @@ async def test_dispatch_blocks_by_default(vq, dispatched):
             await vq.finalize()
 
 
+async def test_dispatch_returns_if_cluster_stops():
+    with fail_after(DEADLINE):
+        async with task_group() as group, simulated_cluster(1) as cluster:
+            vq = await cluster.connect(1)
+            group.start(vq.dispatch)
+            await settled()
+    assert "closed" in repr(vq)
+
+
 async def test_fileno_signals_event(vq):
     fileno = vq.fileno()
     assert select.select([fileno], [], [], 0)[0] == []
@@ -206,6 +229,49 @@ async def test_fileno_signals_event(vq):
 
 
 # --- calls ---
+
+
+async def test_batch_returns_results_and_errors(vq):
+    third, unknown, first = await vq.getinfo_all([3, 9, 1])
+    assert (third.node_id, first.node_id) == (3, 1)
+    assert isinstance(unknown, NotExist)
+    assert await vq.getinfo_all([]) == []
+
+
+@pytest.mark.parametrize("count", [0, 1, 40])
+async def test_daemon_iterator_is_read_and_deleted(cluster, monkeypatch, count):
+    """40 items take more than one batch of requests."""
+    deletions = record_requests(monkeypatch, CmapService, cmap_wire.ITER_FINALIZE)
+    keys = [f"example.{number:02}" for number in range(count)]
+    async with Cmap.initialize(address=cluster.address(2)) as cmap:
+        for key in keys:
+            await cmap.set(key, "x")
+        assert await cmap.keys("example.") == keys
+        await cmap.get("totem.version")  # `keys` doesn't wait for the response to its last request.
+    assert len(deletions) == 1
+
+
+async def test_endless_daemon_iterator_hits_limit(cluster, monkeypatch):
+    monkeypatch.setattr("votequorum_ipc.cmap.MAX_LISTED_KEYS", 5)
+    item = cmap_wire.ITER_NEXT_RESPONSE.encode(key_name="example.key", value_len=1, type=ValueType.UINT8)
+    respond_with(monkeypatch, CmapService, cmap_wire.ITER_NEXT, item)
+    async with Cmap.initialize(address=cluster.address(2)) as cmap:
+        with fail_after(DEADLINE), pytest.raises(MessageError, match="more than 5 keys"):
+            await cmap.keys()
+
+
+async def test_cancelled_call_is_undone(cluster, monkeypatch):
+    deletions = record_requests(monkeypatch, CmapService, cmap_wire.TRACK_DELETE)
+    async with Cmap.initialize(address=cluster.address(2)) as cmap:
+        cluster.pause(2)
+        async with task_group() as group:
+            group.start(cmap.track_add, "example.key", TrackType.ADD)
+            await settled()
+            group.cancel()
+        cluster.resume(2)
+        await cmap.get("totem.version")  # The response to `track_add` precedes this one.
+        await cmap.get("totem.version")
+    assert len(deletions) == 1
 
 
 async def test_error_has_code_and_hint(vq):

@@ -12,7 +12,7 @@ import votequorum_ipc
 from harness.backends import TASKS, all_backends, fail_after, settled, task_group
 from harness.waiting import DEADLINE, eventually
 from tests.daemon.events import delivered
-from tests.daemon.routes import respond_with
+from tests.daemon.routes import record_requests, respond_with
 from tests.support import assert_no_leaks, both_transports, error_code_of
 from votequorum_ipc import (
     BadHandle,
@@ -177,6 +177,14 @@ async def test_getinfo_all_with_context_sends_state(cluster, context):
     assert [event.context for event in delivered(vq)] == [context, context]
     cluster.kill(3)
     assert delivered(vq) == []
+
+
+async def test_getinfo_all_tracks_after_first_node(cluster, monkeypatch):
+    requests = record_requests(monkeypatch, VotequorumService, wire.GETINFO, wire.TRACKSTART)
+    vq = await cluster.connect(2)
+    await vq.getinfo_all([3, 1], context=7)
+    first, track, second = requests
+    assert (first.nodeid, track.context, second.nodeid) == (3, 7, 1)
 
 
 async def test_setexpected_changes_quorum(cluster):

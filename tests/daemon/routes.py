@@ -1,20 +1,23 @@
-"""Observe or replace how the simulator handles one kind of request."""
+"""Observe or replace how the simulator handles particular requests."""
 
 from __future__ import annotations
+
+import functools
 
 from votequorum_ipc.daemon.service import Route
 
 
-def record_requests(monkeypatch, service, layout):
+def record_requests(monkeypatch, service, *layouts):
     """Return a list that collects the decoded requests. The simulator handles them as usual."""
     requests = []
-    handler = service.routes[layout.id].handler
 
-    def record(instance, client, request):
+    def record(handler, instance, client, request):
         requests.append(request)
         handler(instance, client, request)
 
-    monkeypatch.setitem(service.routes, layout.id, Route(layout, record))
+    for layout in layouts:
+        handler = functools.partial(record, service.routes[layout.id].handler)
+        monkeypatch.setitem(service.routes, layout.id, Route(layout, handler))
     return requests
 
 
