@@ -41,7 +41,14 @@ from votequorum_ipc import (
 )
 from votequorum_ipc._runtime.backend import move_on_after
 from votequorum_ipc.daemon.services.votequorum import VotequorumService
-from votequorum_ipc.testing import ClusterConfig, NodeConfig, simulated_cluster, simulated_cluster_in_thread
+from votequorum_ipc.testing import (
+    ClusterConfig,
+    DeviceConfig,
+    Latency,
+    NodeConfig,
+    simulated_cluster,
+    simulated_cluster_in_thread,
+)
 from votequorum_ipc.wire import votequorum as wire
 
 SUCCESS = wire.STATUS_RESPONSE.encode()
@@ -159,6 +166,17 @@ async def test_getinfo_keeps_fields_apart(cluster, monkeypatch):
         qdevice_votes=5,
         qdevice_name="disk",
     )
+
+
+async def test_unknown_node_state_is_kept(cluster, monkeypatch):
+    """A later corosync may add states."""
+    fields = dict.fromkeys(wire.GETINFO_RESPONSE.fields, 0) | {"error": CsErrorCode.OK, "qdevice_name": ""}
+    getinfo_response = wire.GETINFO_RESPONSE.encode(**fields | {"state": 9})
+    event = wire.QUORUM_NOTIFICATION.encode(quorate=1, context=0, node_list=[(3, 9)])
+    respond_with(monkeypatch, VotequorumService, wire.GETINFO, getinfo_response, events=[event])
+    vq = await cluster.connect(2)
+    assert (await vq.getinfo()).node_state == 9
+    assert dict(vq.next_event_nowait().nodes) == {3: 9}
 
 
 async def test_getinfo_all_returns_errors_in_place(cluster):
@@ -291,6 +309,23 @@ async def test_qdevice_register(pair):
     info = await vq.getinfo()
     assert info.qdevice_name == "disk"
     assert InfoFlags.QDEVICE_REGISTERED in info.flags
+
+
+async def test_call_during_register_gets_own_response():
+    """The daemon would respond to `getinfo` while the registration is still on its way around the ring."""
+
+    async def getinfo():
+        assert (await vq.getinfo()).qdevice_name == "disk"
+
+    async with simulated_cluster(2, device=DeviceConfig(votes=1), latency=Latency(0.05, 0.1)) as cluster:
+        vq = await cluster.connect(2)
+        with fail_after(DEADLINE):
+            async with task_group() as group:
+                group.start(vq.qdevice_register, "disk")
+                await settled()
+                group.start(getinfo)
+                await settled()
+                cluster.settle()
 
 
 async def test_qdevice_unregister(registered):
@@ -476,7 +511,9 @@ async def test_invalid_device_name_is_not_sent(
             vq.qdevice_poll(name, True, RingId(1, 1)),
             vq.qdevice_master_wins(name, True),
         ):
-            with pytest.raises(InvalidParam, match=r"1 to 254 bytes|NUL character"):
+            with pytest.raises(
+                InvalidParam, match=r"device name must (be 1 to 254 bytes|not contain a NUL character)"
+            ):
                 await call
 
 

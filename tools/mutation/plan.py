@@ -24,7 +24,7 @@ _DEVICE: Final = (
     "tests/qdevice/test_schedule.py",
 )
 _EXTRA_TESTS: Final[Mapping[str, tuple[str, ...]]] = {
-    "votequorum.py": ("tests/test_probe_guards.py",),
+    "votequorum.py": ("tests/test_probe_guards.py", "tests/qdevice/test_lost_name.py"),
     "quorum.py": ("tests/test_probe_guards.py",),
     "cmap.py": ("tests/test_probe_guards.py", "tests/ipc/test_call_order.py"),
     "cfg.py": ("tests/test_probe_guards.py", "tests/test_probe.py"),
