@@ -19,6 +19,7 @@ from harness.cref import CS_OK, CQuorum, CVotequorum
 from harness.daemon import Daemon
 from harness.waiting import DEADLINE, eventually, eventually_async
 from tests.conftest import StartCluster, StartDaemon
+from tests.node.support import NOT_QUORATE, QUORATE, UNKNOWN
 from tests.qdevice.support import start_device, yes
 from tests.support import assert_no_leaks, open_resources
 from votequorum_ipc import (
@@ -62,8 +63,6 @@ from votequorum_ipc.ipc import Connection, exchange
 from votequorum_ipc.node import follow, liveness, poller, services, watch
 from votequorum_ipc.node.follow import Follower
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster
-
-QUORATE, NOT_QUORATE, UNKNOWN = QuorumState.QUORATE, QuorumState.NOT_QUORATE, QuorumState.UNKNOWN
 
 FIVE_VOTES = (Node(1, votes=5),)
 """A node that stays quorate with up to 9 expected votes."""
@@ -925,9 +924,9 @@ async def test_user_exception_propagates_unchanged() -> None:
 @pytest.mark.parametrize(
     "arguments", [{"address": ""}, {"patience": 0}, {"patience": -1.0}, {"patience": float("nan")}]
 )
-async def test_invalid_arguments_raise_on_enter(arguments: dict[str, Any]) -> None:
+async def test_invalid_arguments_raise_on_enter(arguments: dict[str, Any], unused_address: str) -> None:
     with pytest.raises(InvalidParam):
-        async with watch_quorum(**arguments):
+        async with watch_quorum(**{"address": unused_address} | arguments):
             pytest.fail("watch_quorum accepted invalid arguments")
 
 

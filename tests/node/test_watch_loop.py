@@ -6,18 +6,12 @@ import trio
 from harness.backends import all_backends, fail_after
 from harness.waiting import DEADLINE
 from votequorum_ipc import QuorumChanged, QuorumState, Timeout, blocking, watch_quorum
-from votequorum_ipc.testing import simulated_cluster, simulated_cluster_in_thread
+from votequorum_ipc.testing import simulated_cluster
 
 
 @pytest.fixture
-def cluster():
-    with simulated_cluster_in_thread(3) as cluster:
-        yield cluster
-
-
-@pytest.fixture
-def watcher(cluster):
-    with blocking.watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
+def watcher(threaded_cluster):
+    with blocking.watch_quorum(threaded_cluster.address(1), patience=DEADLINE) as watcher:
         yield watcher
 
 
@@ -27,13 +21,13 @@ def assert_no_view(watcher):
 
 
 @all_backends()
-async def test_loop_gets_state_that_current_saw(cluster):
+async def test_loop_gets_state_that_current_saw(threaded_cluster):
     steps = [
-        (lambda: cluster.partition({1}), QuorumState.NOT_QUORATE),
-        (cluster.heal, QuorumState.QUORATE),
-        (lambda: cluster.kill(1), QuorumState.UNKNOWN),
+        (lambda: threaded_cluster.partition({1}), QuorumState.NOT_QUORATE),
+        (threaded_cluster.heal, QuorumState.QUORATE),
+        (lambda: threaded_cluster.kill(1), QuorumState.UNKNOWN),
     ]
-    async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
+    async with watch_quorum(threaded_cluster.address(1), patience=DEADLINE) as watcher:
         views = [await anext(watcher)]
         for change, state in steps:
             change()
@@ -45,8 +39,8 @@ async def test_loop_gets_state_that_current_saw(cluster):
 
 
 @all_backends()
-async def test_async_for_starts_after_current(cluster):
-    async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
+async def test_async_for_starts_after_current(threaded_cluster):
+    async with watch_quorum(threaded_cluster.address(1), patience=DEADLINE) as watcher:
         await watcher.current()
         with fail_after(DEADLINE):
             async for view in watcher:
@@ -65,17 +59,17 @@ def test_second_for_waits_for_change(watcher):
     assert_no_view(iter(watcher))
 
 
-def test_next_view_after_current_waits(cluster, watcher):
+def test_next_view_after_current_waits(threaded_cluster, watcher):
     watcher.current()
     assert_no_view(watcher)
-    cluster.partition({1})
+    threaded_cluster.partition({1})
     watcher.current()
     assert watcher.next_view(timeout=DEADLINE).quorate is False
 
 
-def test_loop_skips_change_that_current_saw(cluster, watcher):
+def test_loop_skips_change_that_current_saw(threaded_cluster, watcher):
     watcher.next_view()
-    cluster.kill(3)
+    threaded_cluster.kill(3)
     assert watcher.current().changes
     assert_no_view(watcher)
 

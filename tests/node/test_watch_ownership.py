@@ -14,16 +14,9 @@ from harness.waiting import DEADLINE
 from tests.support import assert_no_leaks, trio_run_with_offset
 from votequorum_ipc import BadHandle, Library, Lost, Timeout, watch_quorum
 from votequorum_ipc._runtime import backend
-from votequorum_ipc.testing import simulated_cluster_in_thread
 
 clock_steps = pytest.mark.parametrize("step", [-100_000, 100_000])
 both_loops = pytest.mark.parametrize("loop", ["trio", "asyncio"])
-
-
-@pytest.fixture
-def threaded_cluster():
-    with simulated_cluster_in_thread(3) as cluster:
-        yield cluster
 
 
 async def next_view(watcher, timeout=DEADLINE):

@@ -35,7 +35,7 @@ from votequorum_ipc.daemon.services.cmap import CmapService
 from votequorum_ipc.daemon.services.quorum import QuorumService
 from votequorum_ipc.ipc import wait_for_any
 from votequorum_ipc.node.follow import Follower
-from votequorum_ipc.testing import simulated_cluster, simulated_cluster_in_thread
+from votequorum_ipc.testing import simulated_cluster
 
 short_timeouts = pytest.mark.parametrize("timeout", [0, 0.01, 0.9, 2])
 INTERVAL = 0.25
@@ -62,22 +62,10 @@ class Poller:
 
 
 @pytest.fixture
-async def cluster():
-    async with simulated_cluster(3) as cluster:
-        yield cluster
-
-
-@pytest.fixture
 async def watcher(cluster):
     async with watch_quorum(cluster.address(1)) as watcher:
         assert (await anext(watcher)).quorate
         yield watcher
-
-
-@pytest.fixture
-def threaded_cluster():
-    with simulated_cluster_in_thread(3) as cluster:
-        yield cluster
 
 
 # --- With a mock clock ---
@@ -456,8 +444,8 @@ async def test_watcher_can_be_mocked_with_autospec(name):
     assert await method() == "view"
 
 
-def test_watch_quorum_requires_async_with():
-    with pytest.raises(TypeError, match="use `async with`"), watch_quorum():
+def test_watch_quorum_requires_async_with(unused_address):
+    with pytest.raises(TypeError, match="use `async with`"), watch_quorum(unused_address):
         pass
 
 

@@ -8,7 +8,7 @@ import threading
 
 import pytest
 
-from harness.backends import TASKS, all_backends, fail_after, settled, task_group
+from harness.backends import fail_after, settled, task_group, with_tasks
 from harness.config import Config, Node
 from harness.waiting import DEADLINE, eventually
 from tests.support import assert_no_leaks
@@ -26,21 +26,13 @@ from votequorum_ipc import (
 from votequorum_ipc._runtime import backend
 from votequorum_ipc.node import watch
 from votequorum_ipc.node.follow import Follower
-from votequorum_ipc.testing import DeviceConfig, simulated_cluster_in_thread
-
-with_tasks = all_backends(without={"blocking": TASKS})
+from votequorum_ipc.testing import simulated_cluster_in_thread
 
 
 @pytest.fixture
 def cluster():
     """Nine nodes, which stay quorate with up to 17 expected votes."""
     with simulated_cluster_in_thread(9) as cluster:
-        yield cluster
-
-
-@pytest.fixture
-def with_device():
-    with simulated_cluster_in_thread(2, device=DeviceConfig(votes=1)) as cluster:
         yield cluster
 
 
@@ -158,20 +150,20 @@ async def test_watcher_iteration_starts_with_current_state(cluster):
 
 
 @with_tasks
-async def test_change_wakes_task_waiting_on_shared_watcher(with_device, no_polling):
+async def test_change_wakes_task_waiting_on_shared_watcher(threaded_pair, no_polling):
     """A device change that `current` finds wakes a waiting iterator, even without polling."""
     views = []
 
     async def iterate():
         views.append(await anext(watcher))
 
-    async with watch_quorum(with_device.address(1), patience=DEADLINE) as watcher:
+    async with watch_quorum(threaded_pair.address(1), patience=DEADLINE) as watcher:
         await anext(watcher)
         with fail_after(DEADLINE):
             async with task_group() as group:
                 group.start(iterate)
                 await settled()
-                with_device.qdevice(1, False)
+                threaded_pair.qdevice(1, False)
                 await watcher.current()
     assert any(isinstance(change, DeviceChanged) for change in views[0].changes)
 
