@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 import trio
 import trio.testing
@@ -12,6 +14,11 @@ from votequorum_ipc import Access, BadHandle, Cfg, InvalidParam, Library
 from votequorum_ipc.daemon.services.cfg import CfgService
 from votequorum_ipc.node.services import ReconnectBackoff, Reconnecting, Services
 from votequorum_ipc.testing import simulated_cluster
+
+
+def reconnecting_cfg(address, **options) -> Reconnecting[Cfg]:
+    connect = partial(Cfg.initialize, address=address)
+    return Reconnecting(ReconnectBackoff(), connect, lambda cfg: cfg.connection.aclose(), **options)
 
 
 async def test_call_reconnects_after_restart() -> None:
@@ -57,6 +64,54 @@ async def test_stalled_calls_retry_on_new_connection(
             nursery.start_soon(ask)
         assert len({*map(id, old)}) == 2
         await services.aclose()
+
+
+@pytest.mark.parametrize("is_new", [True, False], ids=["new connection", "old connection"])
+async def test_call_survives_drop_by_other_task(is_new: bool) -> None:
+    """A task that times out drops the connection that another task is still using."""
+    async with simulated_cluster(2) as cluster:
+        losses = []
+        shared = reconnecting_cfg(cluster.address(2), lost=losses.append)
+        if not is_new:
+            await shared.call(Cfg.local_get)
+
+        async def local_get(cfg: Cfg) -> int:
+            if not losses:
+                await shared.drop(cfg)
+            return await cfg.local_get()
+
+        assert await shared.call(local_get) == 2
+        assert len(losses) == 1
+        await shared.aclose()
+
+
+async def test_exit_after_drop_raises_library() -> None:
+    """Callers take `BadHandle` for a mistake of their own, and don't retry."""
+    async with simulated_cluster(2) as cluster:
+        shared = reconnecting_cfg(cluster.address(1))
+        await shared.call(Cfg.local_get)
+
+        async def local_get(cfg: Cfg) -> int:
+            await shared.drop(cfg)
+            cluster.kill(1)
+            return await cfg.local_get()
+
+        with pytest.raises(Library):
+            await shared.call(local_get)
+
+
+async def test_close_during_first_call_raises() -> None:
+    async with simulated_cluster(1) as cluster:
+        losses = []
+        shared = reconnecting_cfg(cluster.address(1), lost=losses.append)
+
+        async def local_get(cfg: Cfg) -> int:
+            await shared.aclose()
+            return await cfg.local_get()
+
+        with pytest.raises(BadHandle):
+            await shared.call(local_get)
+        assert losses == []
 
 
 async def test_concurrent_calls_share_connection(shm_daemon: Daemon) -> None:

@@ -190,16 +190,16 @@ class Reconnecting(Generic[T]):
                         self._backoff.reset()
                     return result
             except CsError as error:
-                if is_new and connection is not None:
-                    self._backoff.failed(error)
-                if isinstance(error, TryAgain | FailedOperation | NotSupported):
-                    raise
-                if isinstance(error, BadHandle) and (self._closed or connection is self.current):
-                    raise  # The handle was closed, or was used from the wrong thread or after a fork.
-                first_error = first_error or error
-                if is_new:
-                    await self.drop(connection)
-                    raise first_error from None
+                if not self._was_dropped(connection, error):
+                    if is_new and connection is not None:
+                        self._backoff.failed(error)
+                    # BadHandle means that we were closed, or called from the wrong thread or after a fork.
+                    if isinstance(error, TryAgain | FailedOperation | NotSupported | BadHandle):
+                        raise
+                    first_error = first_error or error
+                    if is_new:
+                        await self.drop(connection)
+                        raise first_error from None
                 # corosync restarted since the last call, or another task replaced the connection. Report
                 # that first, because we may be cancelled while closing the connection.
                 self._on_lost(error)
@@ -209,6 +209,12 @@ class Reconnecting(Generic[T]):
         raise AssertionError("unreachable")
 
     ask = call  # former name
+
+    def _was_dropped(self, connection: T | None, error: CsError) -> bool:
+        """Return whether a call only failed because another task dropped its connection."""
+        if self._closed or connection is None:
+            return False
+        return isinstance(error, BadHandle) and connection is not self.current
 
     async def _open(self) -> T:
         self._backoff.check()
