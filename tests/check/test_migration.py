@@ -5,6 +5,7 @@ See tests/against_corosync/test_check_migration.py for tests that carry out the 
 
 from __future__ import annotations
 
+import itertools
 import json
 import re
 from dataclasses import replace
@@ -19,6 +20,8 @@ from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 
 DEVICE = ("device {", "model: net", "votes: 1", "net {", "host: q", "}", "}")
 CUSTOM = ("device {", "model: custom", "}")
+ONE_VOTE = ("device {", "model: custom", "votes: 1", "}")
+LMS = ("device {", "model: net", "net {", "host: q", "algorithm: lms", "}", "}")
 TRACKING = "expected_votes_tracking: 1"
 RELOAD = "install the new file on all nodes"
 FULL_STOP = ["stop corosync on all nodes", "install the new file and start corosync on all nodes"]
@@ -155,6 +158,7 @@ PLANS = {
         conf(4),
         ["stop corosync on node 5", "install the new file", ROLLING, RELOAD],
     ),
+    "no tracking, and no quorum during the restart": (conf(5, TRACKING, *LMS), conf(3, *LMS), FULL_STOP),
     "new device": (conf(2), conf(2, *DEVICE), [RELOAD, "start corosync-qdevice"]),
     "no device": (conf(2, *DEVICE), conf(2), ["stop corosync-qdevice", RELOAD]),
     "device host": (
@@ -216,8 +220,8 @@ def test_new_token_timeout_needs_two_reloads(old, new, twice):
     assert ["twice" in step.text for step in plan(old, new).steps] == twice
 
 
-def with_votes(*votes):
-    text = conf(len(votes))
+def with_votes(*votes, options=()):
+    text = conf(len(votes), *options)
     for nodeid, count in enumerate(votes, 1):
         text = text.replace(f"nodeid: {nodeid}\n", f"nodeid: {nodeid}\nquorum_votes: {count}\n")
     return text
@@ -277,6 +281,62 @@ def test_risky_reload_is_a_problem(old, new, tmp_path):
     assert json.loads(run_from(tmp_path, old, new, "--json").stdout)["keeps_quorum"] is False
 
 
+@pytest.mark.parametrize("device", [CUSTOM, LMS], ids=["custom", "lms"])
+@pytest.mark.parametrize("nodes", [2, 4])
+def test_last_node_with_default_votes_warns(nodes, device, tmp_path):
+    result = run_from(tmp_path, conf(nodes, *device), conf(1, *device))
+    assert result.stdout.startswith("the cluster can lose quorum during the change")
+    assert "quorum_votes: 2 instead of the device" in result.stdout
+    assert result.exit_code == 2
+
+
+@pytest.mark.parametrize("device", [CUSTOM, LMS], ids=["custom", "lms"])
+def test_second_vote_keeps_last_node_quorate(device):
+    """This is the warning's advice, and the manual's way back."""
+    files = [conf(2, *device), with_votes(2), with_votes(2, 1), conf(2, *device)]
+    assert all(plan(old, new).keeps_quorum for old, new in itertools.pairwise(files))
+
+
+@pytest.mark.parametrize(("before", "after", "device"), [(3, 2, CUSTOM), (3, 2, LMS), (2, 1, DEVICE)])
+def test_shrinking_with_device_keeps_quorum(before, after, device):
+    assert plan(conf(before, *device), conf(after, *device)).keeps_quorum
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "without_device"),
+    [
+        (with_votes(2, 1), conf(2, *DEVICE), [True, False, False]),
+        (with_votes(2, 1, 1), conf(3, *LMS), [True, False, False]),
+        (with_votes(2, 1, 1, 1), conf(4, *DEVICE), [False, False]),
+        (conf(2), conf(2, *DEVICE), [False, False]),
+    ],
+)
+def test_device_replaces_a_second_vote(old, new, without_device):
+    result = plan(old, new)
+    assert ["without device" in step.text for step in result.steps] == without_device
+    assert result.keeps_quorum
+
+
+@pytest.mark.parametrize(
+    ("options", "keeps_two_node"),
+    [
+        ((), True),
+        (("wait_for_all: 1",), True),
+        (("wait_for_all: 0",), False),
+        (("auto_tie_breaker: 1",), False),
+    ],
+)
+def test_second_node_keeps_two_node(options, keeps_two_node):
+    first = plan(conf(1), conf(2, "two_node: 1", *options)).steps[0]
+    assert ("two_node set to 0" not in first.text) == keeps_two_node
+    assert first.is_quorate == keeps_two_node
+
+
+def test_renumbering_with_two_node_keeps_quorum():
+    old = conf(2, "two_node: 1")
+    assert plan(old, old.replace("nodeid: 2", "nodeid: 7")).keeps_quorum
+
+
 def test_outdated_heartbeat_only_warns(tmp_path):
     """A restart would cost these two nodes their quorum."""
     old = with_totem(conf(2), "heartbeat_failures_allowed: 3")
@@ -326,6 +386,22 @@ HEAVY = conf(3).replace("nodeid: 2", "nodeid: 2\nquorum_votes: 3")
         (conf(2, TRACKING), conf(4), [0, 1, 0, 1, 0]),
         (conf(1), conf(1, "wait_for_all: 1"), [0, -1]),
         (HEAVY, with_totem(HEAVY, "link_mode: rr"), [0, -1]),
+        # The others keep expecting a stopped node.
+        (conf(3, *ONE_VOTE), conf(2, *ONE_VOTE), [0, 1]),
+        (conf(4, *ONE_VOTE), conf(3, *ONE_VOTE), [1, 1]),
+        (conf(5, *ONE_VOTE), with_totem(conf(5, *ONE_VOTE), "link_mode: rr"), [2, 1]),
+        (conf(4, "expected_votes: 3"), conf(3), [0, 1]),
+        (with_votes(1, 2, options=ONE_VOTE), conf(1, *ONE_VOTE), [-1, 0]),
+        # A Lease counts a configured node that has yet to join.
+        (conf(2, *ONE_VOTE), conf(3, *ONE_VOTE), [0, 1]),
+        # A restarted node obeys the tie breaker instead of two_node.
+        (conf(2, "two_node: 1"), conf(2, "two_node: 1", "auto_tie_breaker: 1"), [1, -1]),
+        # A restarted node adopts the expected votes of the others.
+        (conf(3, TRACKING), conf(3, "expected_votes: 4", *ONE_VOTE), [1, 0, 0, 1]),
+        # The nodes can store the sum of the higher votes.
+        (with_votes(1, 2, 2, options=[TRACKING]), with_votes(2, 2, 1, options=[TRACKING]), [0]),
+        # After a dip, wait_for_all waits for the new node.
+        (with_votes(3, 1, options=["wait_for_all: 1"]), conf(3, "wait_for_all: 1"), [-1, 1]),
     ],
 )
 def test_each_step_reports_failure_tolerance(old, new, survives):
@@ -436,6 +512,45 @@ REMOVALS = {
 def test_removed_node_must_disable_device(old, new, named_nodes):
     warnings = "\n".join(plan(old, new).warnings)
     assert re.findall(r"disable the quorum device on (.*?) as part", warnings) == named_nodes
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "expected"),
+    [
+        pytest.param(conf(4), conf(3), [("node 4", "Pacemaker")], id="no device"),
+        pytest.param(conf(5), udpu(conf(3)), [("nodes 4 and 5", "Pacemaker")], id="full stop"),
+        pytest.param(conf(3, *DEVICE), conf(2), [("node 3", "Pacemaker and corosync-qdevice")], id="qnetd"),
+        pytest.param(conf(3, *CUSTOM), conf(2), [("node 3", "Pacemaker and the quorum device")], id="custom"),
+        pytest.param(conf(3), conf(4), [], id="new node"),
+        pytest.param(conf(3), conf(3).replace("nodeid: 3", "nodeid: 7"), [], id="new id"),
+    ],
+)
+def test_removed_node_must_disable_corosync(old, new, expected):
+    warnings = "\n".join(plan(old, new).warnings)
+    assert re.findall(r"disable corosync on (.*?) as part .* such as (.*?):", warnings) == expected
+
+
+REPLACED = THREE.replace("node3", "other").replace("10.0.0.3", "10.0.0.9")
+IPV6 = conf(3).replace("10.0.0.", "fd00::")
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "expected"),
+    [
+        pytest.param(THREE, REPLACED, ["node 3"], id="new name and address"),
+        pytest.param(THREE, udpu(REPLACED), ["node 3"], id="full stop"),
+        pytest.param(conf(3), conf(3).replace("10.0.0.3", "10.0.0.9"), ["node 3"], id="no names"),
+        pytest.param(THREE, REPLACED.replace("nodeid: 3", "nodeid: 4"), [], id="unused id"),
+        pytest.param(THREE, THREE.replace("node3", "other"), [], id="new name"),
+        pytest.param(THREE, THREE.replace("10.0.0.", "10.1.0."), [], id="new network"),
+        pytest.param(conf(3).replace("10.0.0.", "node"), THREE, [], id="address becomes name"),
+        pytest.param(conf(3), THREE.replace("ring0", "ring1"), [], id="link number"),
+        pytest.param(IPV6, IPV6.replace("fd00::", "FD00:0::"), [], id="spelling"),
+    ],
+)
+def test_new_machine_needs_unused_id(old, new, expected):
+    warnings = "\n".join(plan(old, new).warnings)
+    assert re.findall(r"entries for (.*?) share no .* needs an unused node id", warnings) == expected
 
 
 ADDS_DEVICE = "adding a quorum device"
@@ -565,4 +680,4 @@ def test_new_mistake_causes_warning(new, tmp_path):
 @pytest.mark.parametrize(("before", "after", "hosts"), [(4, 3, []), (3, 5, ["host4, host5"])])
 def test_warns_only_about_new_host_names(before, after, hosts, tmp_path):
     old, new = (conf(count).replace("10.0.0.", "host") for count in (before, after))
-    assert re.findall(r"warning: .*: (.*)", run_from(tmp_path, old, new).stdout) == hosts
+    assert re.findall(r"warning: .*might not start.*: (.*)", run_from(tmp_path, old, new).stdout) == hosts

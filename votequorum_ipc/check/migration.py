@@ -18,7 +18,8 @@ applied.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Hashable, Iterable, Iterator, Sequence
+import itertools
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -28,12 +29,13 @@ from ..cluster.corosync_conf import CorosyncConf
 from ..cluster.corosync_conf.reading import mistakes_of, requirements_of
 from ..cluster.corosync_conf.remarks import Requirement
 from .certificates import certificate_warnings
-from .descriptions import format_nodeids, name_nodes
+from .descriptions import format_nodeids
 from .devices import DeviceKind
 from .failures import FailureAnalysis
 from .healthy_cluster import HealthyCluster
 from .link_changes import LinkChanges, moved_links
-from .qdevice_keys import device_kind, device_warnings, startup_error
+from .machines import machine_warnings, match_machines
+from .qdevice_keys import device_kind, device_program, device_warnings, has_custom_device, startup_error
 from .settings import (
     Method,
     derives_ping_timers,
@@ -44,7 +46,7 @@ from .settings import (
     method_for,
     token_timeout,
 )
-from .vote_changes import votes_can_dip, votes_can_overshoot
+from .vote_changes import VoteChanges, total_votes
 
 NO_QUORUM: Final = -1
 
@@ -140,7 +142,7 @@ class _Planner:
         self._new = new.cluster
         self._is_knet = effective_settings(old)["totem.transport"] == "knet"
         self._changed_keys = differing_keys([old, new])
-        self._successors = _match_machines(self._old, self._new)
+        self._successors = match_machines(self._old, self._new)
         machines = [(self._old.node(nodeid), node) for nodeid, node in self._successors.items()]
         self._moved_nodes = [before.nodeid for before, after in machines if moved_links(before, after)]
         # To change the address of a running node, we need a second link, and only knet supports that. With
@@ -154,7 +156,7 @@ class _Planner:
         self._has_old_links = bool(self._links)
         self._has_new_file = False
         self._steps: list[Step] = []
-        self._tracked = _total_votes(self._old) if _tracks(self._old) else 0
+        self._tracked = total_votes(self._old) if _tracks(self._old) else 0
         """The expected votes that the nodes have stored, or 0. Neither a reload nor a restart lowers them."""
         self._new_settings = effective_settings(new)
         self._tracking_file = f"{self._new_settings['system.state_dir']!s}/ev_tracking"
@@ -166,7 +168,12 @@ class _Planner:
         """Whether an idle ring will hold the token for longer than the running nodes wait for it."""
         self._loaded = self._old
         """The configuration as of the last reload."""
+        self._has_started_node = False
+        """Whether a node has started, and so uses the new file's startup options."""
+        self._overshoot = 0
+        """The highest expected votes that the nodes may have stored during a reload, or 0."""
         self._votes_can_dip = False
+        self._device_votes_can_dip = False
         self._votes_can_overshoot = False
         self._stops_corosync = False
 
@@ -188,7 +195,7 @@ class _Planner:
         self._finish(starts_device=device_changes and self._new.device is not None)
         if self._expects_too_many_votes() and not self._steps[-1].is_quorate:
             return self._full_stop(f"running nodes would keep expecting {self._tracked} votes")
-        risks_quorum = self._votes_can_dip or self._heartbeat_expires
+        risks_quorum = self._votes_can_dip or self._device_votes_can_dip or self._heartbeat_expires
         # One of the other warnings tells the operator to stop corosync if it expects too many votes.
         stops_corosync = self._stops_corosync or self._expects_too_many_votes()
         warnings = (*self._warnings(), *self._common_warnings(stops_corosync=stops_corosync))
@@ -219,9 +226,9 @@ class _Planner:
         """Return a plan that restarts the whole cluster. This works for any kind of change."""
         stop = "stop corosync on all nodes"
         if self._old.device is not None:
-            stop += f", along with {_device_program(self._old)}"
+            stop += f", along with {device_program(self._old)}"
         steps = [Step(f"{stop}: {reason}", NO_QUORUM)]
-        if _tracks(self._old) and _tracks(self._new) and _total_votes(self._old) != _total_votes(self._new):
+        if _tracks(self._old) and _tracks(self._new) and total_votes(self._old) != total_votes(self._new):
             text = f"delete {self._tracking_file} on all nodes: it holds the old expected votes"
             steps.append(Step(text, NO_QUORUM))
         start = f"install the new file and start corosync on all nodes{_followed_by_device(self._new)}"
@@ -230,13 +237,7 @@ class _Planner:
 
     def _common_warnings(self, *, stops_corosync: bool) -> Iterator[str]:
         """Yield the warnings that apply to both a live plan and a full stop."""
-        removed = sorted(set(self._old.nodeids).difference(self._successors))
-        if removed and _has_custom_device(self._old):
-            yield (
-                f"stop and disable the quorum device on {name_nodes(removed)} as part of the removal: a "
-                "removed node keeps the old file, so its device can make it quorate on its own, even after a "
-                "reboot; with a Lease, follow 'Removing a node' in docs/operations/lease.md"
-            )
+        yield from machine_warnings(self._old, self._successors)
         yield from self._stack_warnings(stops_corosync=stops_corosync)
         yield from certificate_warnings(self._old, self._new, self._successors.values())
 
@@ -265,6 +266,12 @@ class _Planner:
                 "the cluster can lose quorum for a moment during the reload, because the nodes announce "
                 "their new votes one at a time; to avoid that, change the votes in smaller steps"
             )
+        if self._device_votes_can_dip:
+            yield (
+                "the cluster can lose quorum for a moment during the reload that leaves one node, because "
+                "the device's default votes fall to 0 before the quorum does; to avoid that, change to a "
+                "file that gives that node quorum_votes: 2 instead of the device"
+            )
         if self._votes_can_overshoot and _tracks(self._old):
             yield (
                 "corosync can keep expecting too many votes even after a second reload, because of "
@@ -281,30 +288,66 @@ class _Planner:
             yield "the change to the heartbeat timeout only takes effect when each node next restarts"
         if self._expects_too_many_votes():
             yield (
-                f"corosync will keep expecting {self._tracked} votes instead of {_total_votes(self._new)}, "
+                f"corosync will keep expecting {self._tracked} votes instead of {total_votes(self._new)}, "
                 "because of expected_votes_tracking or allow_downscale; to correct that, stop corosync on "
                 f"all nodes, delete {self._tracking_file} on each, and start them again"
             )
         stops_nodes = self._restart_keys() or not all(map(self._stays, self._old.nodeids))
-        if _has_custom_device(self._new) and stops_nodes and not self._keys(Method.RESTART_DEVICE):
+        if has_custom_device(self._new) and stops_nodes and not self._keys(Method.RESTART_DEVICE):
             yield (
                 "the plan assumes that the quorum device keeps voting when a node stops; with a Lease, first "
                 "stop the device on that node, and wait until another node holds the lease and votes"
             )
 
     def _expects_too_many_votes(self) -> bool:
-        return self._tracked > _total_votes(self._new)
+        return self._tracked > total_votes(self._new)
 
-    def _add_step(self, text: str, *, absent: Collection[int] = (), device_runs: bool = True) -> None:
+    def _add_step(
+        self, text: str, *, absent: Collection[int] = (), device_runs: bool = True, can_dip: bool = False
+    ) -> None:
+        """Add a step that stops no node.
+
+        Args:
+            text: What the operator must do.
+            absent: The configured nodes that haven't joined yet.
+            device_runs: Whether the quorum device runs after the step.
+            can_dip: Whether the step can interrupt quorum, which makes wait_for_all apply again.
+        """
         if self._tracked:
-            # Tracking only counts a node once it has joined, but new nodes without tracking expect it sooner.
-            unseen = absent if _tracks(self._new) else ()
-            self._tracked = max(self._tracked, _total_votes(self._current, unseen))
-        survives = _tolerated(self._current, absent, device_runs=device_runs, tracked=self._tracked)
+            # Tracking only counts a node once it has joined, but nodes without tracking expect it sooner.
+            unseen = absent if _tracks(self._old) and _tracks(self._new) else ()
+            self._tracked = max(self._tracked, total_votes(self._current, unseen))
+        expected = self._stored_votes()
+        if has_custom_device(self._current):
+            # A Lease only votes for a majority of all configured votes, even if corosync expects fewer.
+            expected = max(expected, total_votes(self._current))
+        survives = min(
+            _tolerated(config, absent, device_runs=device_runs, wait_for_all=can_dip, expected=expected)
+            for config in self._running_configs()
+        )
         self._steps.append(Step(text, survives))
 
+    def _add_stop(self, text: str, nodeids: Iterable[int]) -> None:
+        """Add a step that stops these nodes, one at a time. The others keep expecting all votes."""
+        expected = max(self._stored_votes(), total_votes(self._current))
+        cases = itertools.product(self._running_configs(), nodeids)
+        survives = min(_tolerated(config, [nodeid], expected=expected) for config, nodeid in cases)
+        self._steps.append(Step(text, survives))
+        self._stops_corosync = True
+
+    def _stored_votes(self) -> int:
+        return max(self._tracked, self._overshoot)
+
+    def _running_configs(self) -> list[ClusterConfig]:
+        """Return the current configuration with each set of startup options that a running node can have."""
+        restarted = _with_startup_options(self._current, self._new)
+        if self._has_started_node and restarted != self._current:
+            # A node that joins adopts the expected votes of the others.
+            return [self._current, replace(restarted, expected_votes=None)]
+        return [self._current]
+
     def _stop_device(self) -> None:
-        self._add_step(f"stop {_device_program(self._old)} on all nodes", device_runs=False)
+        self._add_step(f"stop {device_program(self._old)} on all nodes", device_runs=False)
         self._current = replace(self._current, device=None)
         self._set_nodes(self._current.nodes)
         self._add_reload("all nodes")
@@ -345,6 +388,9 @@ class _Planner:
                 blocked.append(node)
                 continue
             self._set_nodes([*self._current.nodes, node])
+            if len(self._current.nodes) == 2 and _second_node_waits(self._new):
+                # With two_node, the running node keeps quorum on its own.
+                self._current = replace(self._current, two_node=True)
             self._add_reload(f"all nodes, including node {node.nodeid}", absent=[node.nodeid])
             self._start_node(node.nodeid)
         return blocked
@@ -354,7 +400,8 @@ class _Planner:
         # Unlike the running nodes, this one uses the new file's startup options.
         rules = effective_rules(_with_startup_options(self._current, self._new))
         if rules.expected_votes_tracking:
-            self._tracked = max(self._tracked, _total_votes(self._current))
+            self._tracked = max(self._tracked, total_votes(self._current))
+        self._has_started_node = True
         self._add_step(f"start corosync on node {nodeid}{_followed_by_device(self._current)}")
 
     def _remove_node(self, nodeid: int) -> None:
@@ -362,8 +409,7 @@ class _Planner:
         successor = self._successors.get(nodeid)
         if successor is not None and successor.nodeid != nodeid:
             text += f", which becomes node {successor.nodeid}"
-        self._add_step(text, absent=[nodeid])
-        self._stops_corosync = True
+        self._add_stop(text, [nodeid])
         self._set_nodes(node for node in self._current.nodes if node.nodeid != nodeid)
         self._add_reload("the other nodes")
 
@@ -400,17 +446,26 @@ class _Planner:
             # If a link's timeout stayed above the token timeout, knet would fail over too late.
             second_reload.append("updates knet's ping timers")
         self._token = token
-        if votes_can_overshoot(self._loaded, self._current):
+        reload = self._reload_to(self._current, device_runs=device_runs)
+        if reload.can_overshoot():
             second_reload.append("corrects the expected votes")
             self._votes_can_overshoot = True
-        if votes_can_dip(self._loaded, self._current, device_runs=device_runs):
-            self._votes_can_dip = True
+            if self._tracked:
+                self._overshoot = max(self._overshoot, reload.peak_votes())
         self._loaded = self._current
         where = "on a running node"
         if second_reload:
             where = f"twice {where} (only the second reload {' and '.join(second_reload)})"
         text = f"install {file} on {targets}, then run 'corosync-cfgtool -R' {where}"
-        self._add_step(text, absent=absent, device_runs=device_runs)
+        can_dip = reload.node_votes_can_dip()
+        self._add_step(text, absent=absent, device_runs=device_runs, can_dip=can_dip)
+        if can_dip:
+            self._votes_can_dip = True
+        if reload.device_votes_can_dip() and self._steps[-1].is_quorate:
+            self._device_votes_can_dip = True
+
+    def _reload_to(self, config: ClusterConfig, *, device_runs: bool) -> VoteChanges:
+        return VoteChanges(self._loaded, config, device_runs=device_runs, stored=self._stored_votes())
 
     def _differences_from_new_file(self) -> list[str]:
         differences = []
@@ -438,19 +493,40 @@ class _Planner:
         if starts_device and restart_keys:
             # Running nodes reject a device while options such as last_man_standing are still active.
             self._current = replace(self._reloaded, device=None)
+        elif starts_device:
+            self._change_votes_before_device()
         if has_changes and not self._has_new_file:
             self._add_reload("all nodes", device_runs=not starts_device)
         if restart_keys:
             self._rolling_restart(restart_keys)
         needs_reload = starts_device and not self._has_new_file
-        if self._expects_too_many_votes() and not _tracks(self._new):
+        if self._expects_too_many_votes() and not _tracks(self._new) and not self._keeps_old_quorum():
             # The restarted nodes no longer read the stored value, but they have adopted it from their peers.
             self._tracked = 0
+            self._overshoot = 0
             needs_reload = True
         if needs_reload:
             self._add_reload("all nodes", device_runs=not starts_device)
         if starts_device:
-            self._add_step(f"start {_device_program(self._new)} on all nodes")
+            self._add_step(f"start {device_program(self._new)} on all nodes")
+
+    def _keeps_old_quorum(self) -> bool:
+        """Return whether the rolling restart, which is the last step, leaves a quorum that no reload lowers.
+
+        A node that rejoins peers without quorum doesn't adopt their expected votes. But when its device
+        makes them quorate, it adopts their quorum. A reload then finds no change in the expected votes.
+        """
+        before, restart = self._steps[-2:]
+        has_device = self._loaded.device is not None
+        return has_device and before.is_quorate and not restart.is_quorate
+
+    def _change_votes_before_device(self) -> None:
+        """Reload without the device first, if expecting a peer's old votes and the device's is too much."""
+        with_device = self._current
+        if self._reload_to(with_device, device_runs=False).node_votes_can_dip():
+            self._current = replace(with_device, device=None)
+            self._add_reload("all nodes")
+            self._current = with_device
 
     def _restart_keys(self) -> list[str]:
         keys = [key for key in self._keys(Method.ROLLING_RESTART) if key != _WAIT_FOR_ALL]
@@ -467,10 +543,11 @@ class _Planner:
             f"restart corosync on one node at a time{_followed_by_device(self._current)}, "
             f"waiting for each to rejoin: changes to {', '.join(keys)} only take effect at startup"
         )
-        representatives = [members[0] for members in HealthyCluster(self._current).node_classes()]
-        worst = min(_tolerated(self._current, [nodeid], tracked=self._tracked) for nodeid in representatives)
-        self._steps.append(Step(text, worst))
-        self._stops_corosync = True
+        self._has_started_node = True
+        representatives = set()
+        for config in (self._current, self._new):
+            representatives.update(members[0] for members in HealthyCluster(config).node_classes())
+        self._add_stop(text, representatives)
         self._current = self._new
 
 
@@ -488,31 +565,21 @@ def _nodes_on_link_0(config: ClusterConfig) -> int:
     return sum(0 in node.links for node in config.nodes)
 
 
-def _has_custom_device(config: ClusterConfig) -> bool:
-    return config.device is not None and device_kind(config) is None
-
-
-def _device_program(config: ClusterConfig) -> str:
-    if config.device is not None and config.device.model == "net":
-        return "corosync-qdevice"
-    return "the quorum device"
-
-
 def _followed_by_device(config: ClusterConfig) -> str:
     """Return the ending for a step that starts corosync. A node counts only the vote of its own device."""
     if config.device is None:
         return ""
-    return f", followed by {_device_program(config)}"
+    return f", followed by {device_program(config)}"
 
 
 def _tracks(config: ClusterConfig) -> bool:
     return effective_rules(config).expected_votes_tracking
 
 
-def _total_votes(config: ClusterConfig, absent: Collection[int] = ()) -> int:
-    """Return the votes of the running nodes and the device."""
-    node_votes = sum(node.votes for node in config.nodes if node.nodeid not in absent)
-    return node_votes + (effective_rules(config).device_votes or 0)
+def _second_node_waits(config: ClusterConfig) -> bool:
+    """Return whether a node that starts obeys two_node, but isn't quorate until it has seen the other one."""
+    rules = effective_rules(config)
+    return rules.two_node and rules.wait_for_all
 
 
 def _waits_for_all(config: ClusterConfig) -> bool:
@@ -527,45 +594,14 @@ def _tolerated(
     *,
     device_runs: bool = True,
     wait_for_all: bool = False,
-    tracked: int = 0,
+    expected: int = 0,
 ) -> int:
-    """Return the number of further node failures that the cluster tolerates, or `NO_QUORUM`."""
+    """Return the number of further node failures that the cluster tolerates, or `NO_QUORUM`.
+
+    The nodes expect at least `expected` votes, whatever `config` says.
+    """
     if set(config.nodeids).issubset(absent):
         return NO_QUORUM
     device = device_kind(config) if device_runs else DeviceKind.NONE
-    cluster = HealthyCluster(config, device, absent, wait_for_all=wait_for_all, tracked=tracked)
+    cluster = HealthyCluster(config, device, absent, wait_for_all=wait_for_all, tracked=expected)
     return FailureAnalysis(cluster).tolerated()
-
-
-def _match_machines(old: ClusterConfig, new: ClusterConfig) -> dict[int, NodeConfig]:
-    """Map each node id in `old` to the entry for the same machine in `new`, if there is one."""
-    matches: dict[int, NodeConfig] = {}
-    matched_ids: set[int] = set()
-    # There are several ways to recognize a machine. Try the most reliable one first.
-    for identify in (_by_id_and_address_or_name, _by_address, _by_name, _by_id):
-        candidates: dict[Hashable, NodeConfig] = {}
-        for node in new.nodes:
-            candidates.update(dict.fromkeys(identify(node), node))
-        for node in old.nodes:
-            for key in identify(node):
-                candidate = candidates.get(key)
-                if candidate and node.nodeid not in matches and candidate.nodeid not in matched_ids:
-                    matches[node.nodeid] = candidate
-                    matched_ids.add(candidate.nodeid)
-    return matches
-
-
-def _by_id_and_address_or_name(node: NodeConfig) -> list[Hashable]:
-    return [(node.nodeid, key) for key in _by_address(node) + _by_name(node)]
-
-
-def _by_address(node: NodeConfig) -> list[Hashable]:
-    return list(node.links.items())
-
-
-def _by_name(node: NodeConfig) -> list[Hashable]:
-    return [node.name] if node.name else []
-
-
-def _by_id(node: NodeConfig) -> list[Hashable]:
-    return [node.nodeid]

@@ -46,6 +46,18 @@ def device_kind(config: ClusterConfig) -> DeviceKind | None:
     return DeviceKind(net.get("algorithm", "ffsplit"))
 
 
+def has_custom_device(config: ClusterConfig) -> bool:
+    """Return whether the configuration has a device other than corosync-qdevice."""
+    return config.device is not None and device_kind(config) is None
+
+
+def device_program(config: ClusterConfig) -> str:
+    """Return what to call the device's program in a message."""
+    if config.device is not None and config.device.model == "net":
+        return "corosync-qdevice"
+    return "the quorum device"
+
+
 def startup_error(config: ClusterConfig) -> str | None:
     """Return an error message if corosync-qdevice would fail to start with this configuration.
 
