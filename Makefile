@@ -25,7 +25,7 @@
 # make test-extended only the tests that `make test-all` adds to `make test`
 # make lowest        a subset of the tests, with the lowest versions that pyproject.toml allows
 # make test-thorough the tests marked `thorough`, which `make test-all` leaves out, and longer hypothesis searches
-# make model-check   `make test-thorough`, then 2,000 scenarios of the quorum model against corosync
+# make model-check   `make test-thorough`, 2,000 scenarios of the quorum model, and 200 plans on real nodes
 # make soak          HISTORIES=10000 simulated histories (about an hour), then MINUTES=60 of faults on real nodes
 # make system-calls  inject an error into each system call of the client; half an hour to an hour
 # make staleness     measure how long a failed or partitioned node still reports quorum; about 40 minutes
@@ -183,6 +183,7 @@ format: $(VENV)/.installed
 model-check: test-thorough
 	$(BIN)/python -m tests.check.walks $(WALKS_ARGS)
 	$(BIN)/python -m tests.against_corosync.model_check $(MODEL_CHECK_ARGS)
+	$(BIN)/python -m tests.against_corosync.plan_sweep $(PLAN_SWEEP_ARGS)
 
 compat: $(VENV)/.installed deps
 	$(BIN)/python -m pytest --quiet tools/compat

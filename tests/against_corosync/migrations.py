@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 import signal
+import sys
+import tempfile
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
 
@@ -11,6 +13,7 @@ import pytest
 
 from harness import installation
 from harness.config import Config
+from harness.cref import CS_OK, CCpg
 from harness.daemon import Daemon
 from harness.host import Host
 from harness.skipping import skip_unavailable
@@ -27,6 +30,15 @@ B = "198.51.100"
 QNETD = f"{A}.100"
 MACHINES = (1, 2, 3, 4, 5)
 
+LEASE_PROGRAM = """
+import logging, signal, sys, trio
+from votequorum_ipc.qdevice import Lease, run_qdevice
+
+logging.basicConfig(level="INFO", format="%(asctime)s %(message)s")
+signal.signal(signal.SIGINT, signal.default_int_handler)  # A background job inherits SIG_IGN.
+trio.run(run_qdevice, "lease", Lease(sys.argv[1], silence=5))
+"""
+
 
 @dataclass(frozen=True)
 class File(Config):
@@ -39,6 +51,9 @@ class File(Config):
     has_device: bool = False
     algorithm: str = ""
     """The algorithm of a real corosync-qdevice. `has_device` is for a stand-in."""
+    has_lease: bool = False
+    """Whether the device is a `Lease`. Its timeouts are short, so that a takeover is quick."""
+    lease_votes: int | None = None
     link_options: dict = field(default_factory=dict)
     """Settings for the `interface` section of every link."""
     node_options: dict = field(default_factory=dict)
@@ -76,6 +91,11 @@ class File(Config):
             if self.algorithm != "lms":
                 lines.append("votes: 1")
             lines += ["net {", f"host: {QNETD}", "tls: off", f"algorithm: {self.algorithm}", "}", "}"]
+        if self.has_lease:
+            lines += ["device {", "model: votequorum-ipc", "timeout: 5000", "sync_timeout: 5000"]
+            if self.lease_votes is not None:
+                lines.append(f"votes: {self.lease_votes}")
+            lines.append("}")
         lines += ["}", "system {", "sched_rr: no", f"state_dir: {state_dir}", "}"]
         lines += ["logging {", "to_stderr: yes", "to_syslog: no", "}"]
         return "\n".join(lines) + "\n" + self.sections
@@ -104,9 +124,23 @@ class Operator:
             staged.write_text(file.render(daemon.directory / "state"))
             staged.replace(daemon.directory / "corosync.conf")
 
-    def reload(self, file):
+    def reload(self, file, index=0):
+        """Install a file, and reload it. `index` selects the running node that issues the reload."""
         self.install(file)
-        self.running[0].run(["corosync-cfgtool", "-R"], check=True)
+        self.running[index].run(["corosync-cfgtool", "-R"], check=True)
+
+    def wait_for_reload(self):
+        """Wait until the nodes have received each other's new votes.
+
+        totem delivers all messages in one order. After its first round trip, a node has read the file. After
+        the second, it has announced its votes, and after the third, it has received all announcements.
+        """
+        for round_trip in range(3):
+            for daemon in self.running:
+                with daemon.namespace(), CCpg() as cpg:
+                    group = f"round trip {round_trip}".encode()
+                    eventually(lambda cpg=cpg, group=group: cpg.join(group) == CS_OK)
+                    eventually(lambda cpg=cpg: any(event[0] == "confchg" for event in cpg.take()))
 
     def relink(self, file):
         """Reload, wait for the links, and verify that no node was lost in the meantime."""
@@ -196,6 +230,23 @@ def plan_for(old, new):
     return plan_migration(*(parse_corosync_conf(file.render("/state")) for file in (old, new)))
 
 
+def file_of_step(text, new):
+    """Return the file that a step describes. `new.node_options` must include the machines that leave."""
+    file = new
+    if nodes := re.search(r"with nodes ([\d ]+)", text):
+        file = replace(file, ids={int(node): int(node) for node in nodes[1].split()})
+    if "without device" in text:
+        file = replace(file, algorithm="", has_lease=False)
+    quorum = {key: value for key, value in file.quorum.items() if not re.search(rf"without {key}\b", text)}
+    if "with two_node set to 0" in text:
+        quorum["two_node"] = 0
+    return replace(file, quorum=quorum)
+
+
+def mentions_device(text):
+    return "corosync-qdevice" in text or "the quorum device" in text
+
+
 @contextmanager
 def real_machines(tmp_path):
     """Connect the machines to a switch, and yield their operator. corosync isn't started yet."""
@@ -222,12 +273,13 @@ def real_machines(tmp_path):
 
 
 class Reader:
-    """Does what a step says, with a real corosync-qdevice. Node ids must equal machine numbers."""
+    """Does what a step says, with a real corosync-qdevice or `Lease`. Node ids must equal machine numbers."""
 
     def __init__(self, operator, new):
         self.operator = operator
         self.new = new
         self.qdevices = {}
+        self.lease_directory = None
 
     def start_qnetd(self):
         require_program("corosync-qdevice", "corosync-qdevice")
@@ -239,17 +291,30 @@ class Reader:
 
     def start_qdevices(self, *machines):
         self.settle()
+        if not any(device.alive for device in self.qdevices.values()):
+            # Don't wait for the lease of an earlier device to expire.
+            self.lease_directory = tempfile.mkdtemp(dir=self.operator.switch.host.directory)
         for machine in machines:
-            host = self.operator.daemons[machine].host
-            host.run(["mkdir", "-p", "/run/corosync-qdevice"], check=True)
-            self.qdevices[machine] = host.start(["corosync-qdevice", "-f"], host.directory / "qdevice.log")
+            daemon = self.operator.daemons[machine]
+            if daemon.config.has_lease:
+                command = [sys.executable, "-c", LEASE_PROGRAM, self.lease_directory]
+            else:
+                daemon.run(["mkdir", "-p", "/run/corosync-qdevice"], check=True)
+                command = ["corosync-qdevice", "-f"]
+            self.qdevices[machine] = daemon.host.start(command, daemon.directory / "qdevice.log")
+        self.wait_for_votes(*machines)
+
+    def wait_for_votes(self, *machines):
         for machine in machines:
-            info = self.operator.daemons[machine].info
-            eventually(lambda info=info: info()["flags"] & InfoFlags.QDEVICE_CAST_VOTE)
+            eventually(lambda machine=machine: self.has_vote(machine), otherwise=self.operator.describe)
+
+    def has_vote(self, machine):
+        info = self.operator.daemons[machine].info()
+        return bool(info and info["flags"] & InfoFlags.QDEVICE_CAST_VOTE)
 
     def stop_qdevices(self, *machines):
         for machine in machines:
-            self.qdevices[machine].signal(signal.SIGTERM)
+            self.qdevices[machine].signal(signal.SIGINT)
             self.qdevices.pop(machine).wait()
 
     def settle(self):
@@ -266,26 +331,12 @@ class Reader:
         return eventually(agreed, otherwise=self.operator.describe) if self.operator.running else []
 
     def margin(self):
-        """The number of nodes that may fail according to the node with the fewest votes, or -1."""
+        """The number of nodes that may fail if those with the most votes fail first, or -1."""
         statuses = self.settle()
         if not statuses or not all(status.quorate for status in statuses):
             return -1
         spare = min(status.info["total_votes"] - status.info["quorum"] for status in statuses)
-        return min(max(spare, 0), len(statuses) - 1)
-
-    def file(self, text):
-        """Return the file that a step describes."""
-        file = self.new
-        if nodes := re.search(r"with nodes ([\d ]+)", text):
-            file = replace(file, ids={int(node): int(node) for node in nodes[1].split()})
-        if "without device" in text:
-            file = replace(file, algorithm="")
-        quorum = {
-            key: value for key, value in file.quorum.items() if not re.search(rf"without {key}\b", text)
-        }
-        if "with two_node set to 0" in text:
-            quorum["two_node"] = 0
-        return replace(file, quorum=quorum)
+        return failures_within(spare, [status.info["node_votes"] for status in statuses])
 
     def follow(self, text):
         """Carry out a step. If it restarts nodes, return the lowest margin in the meantime."""
@@ -298,34 +349,52 @@ class Reader:
         if text.startswith("restart corosync on one node at a time"):
             return min(self.restart(machine, text) for machine in machines)
         if text.startswith("stop "):
-            if "corosync-qdevice" in text:
+            if mentions_device(text):
                 self.stop_qdevices(*machines)
             if text.startswith("stop corosync "):
-                operator.stop(*machines)
+                self.stop(*machines)
         elif text == "delete /state/ev_tracking on all nodes":
             for daemon in operator.daemons.values():
                 (daemon.directory / "state" / "ev_tracking").unlink(missing_ok=True)
         elif "corosync-cfgtool -R" in text:
-            operator.reload(self.file(text))
+            self.reload(file_of_step(text, self.new))
             if "twice" in text:
-                operator.reload(self.file(text))
+                self.reload(file_of_step(text, self.new))
         else:
             self.start(machines, text)
         return None
+
+    def reload(self, file):
+        self.operator.reload(file)
+
+    def stop(self, *machines):
+        self.operator.stop(*machines)
 
     def start(self, machines, text):
         if text.startswith("install the new file and start corosync"):
             machines = list(self.new.ids)
             self.operator.start_all(self.new)
-        elif text != "start corosync-qdevice on all nodes":
-            assert "start corosync on" in text
+        elif text.startswith(("start corosync on", "restart corosync on")):
             self.operator.start(*machines)
-        if "corosync-qdevice" in text:
+        else:
+            assert mentions_device(text)
+        if mentions_device(text):
             self.start_qdevices(*machines)
 
     def restart(self, machine, text):
-        self.operator.stop(machine)
+        self.stop(machine)
         margin = self.margin()
         self.start([machine], text)
         self.settle()
         return margin
+
+
+def failures_within(spare_votes, node_votes):
+    """Return how many nodes may fail without taking more than `spare_votes` with them. One must remain."""
+    failures = 0
+    for votes in sorted(node_votes, reverse=True)[:-1]:
+        if votes > spare_votes:
+            break
+        spare_votes -= votes
+        failures += 1
+    return failures

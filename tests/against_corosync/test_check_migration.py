@@ -7,6 +7,7 @@ nodes really use the new settings.
 
 from __future__ import annotations
 
+import random
 from dataclasses import replace
 
 import pytest
@@ -15,6 +16,8 @@ from harness.config import ENCRYPTED_TOTEM
 from harness.waiting import eventually
 
 from .migrations import A, B, File, Reader, plan_for, real_machines
+from .plan_sweep import Outcome, TrackingReader, follow_plan
+from .random_files import Settings
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -186,6 +189,24 @@ def test_reload_undoes_setexpected(operator):
     eventually(lambda: operator.margin() == 0, otherwise=operator.describe)
     operator.reload(KNET)
     eventually(lambda: operator.margin() == -1, otherwise=operator.describe)
+
+
+@pytest.mark.extended
+def test_last_node_loses_quorum_briefly(operator):
+    """The plan warns about this loss. Without the warning, the sweep reports a broken promise."""
+    old = Settings(votes={1: 1, 2: 1}, device="lms")
+    new = replace(old, votes={1: 1})
+    plan = plan_for(old.file(), new.file())
+    assert plan.risks_quorum
+
+    reader = TrackingReader(operator, random.Random(0))
+    reader.start_qnetd()
+    reader.start_cluster(old.file())
+    reader.new = new.file(old)
+    outcome = Outcome("down to one node")
+    follow_plan(reader, replace(plan, risks_quorum=False), outcome)
+    assert f"nodes [1] lost quorum in step 2 ({plan.steps[1].text})" in outcome.broken
+    assert reader.margin() == 0
 
 
 def sized(nodes, algorithm="", **quorum):
