@@ -544,7 +544,7 @@ class _Planner:
             f"waiting for each to rejoin: changes to {', '.join(keys)} only take effect at startup"
         )
         self._has_started_node = True
-        representatives = set()
+        representatives: set[int] = set()
         for config in (self._current, self._new):
             representatives.update(members[0] for members in HealthyCluster(config).node_classes())
         self._add_stop(text, representatives)
