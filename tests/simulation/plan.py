@@ -155,6 +155,9 @@ class Plan:
 _FIRST_FAULT_AT: Final = 0.2
 """The earliest time of a fault, in seconds."""
 
+_MAX_CONNECT_REQUESTS: Final = 200
+"""A generous limit for the requests of one connect. Reading the node list takes about 100."""
+
 _WEIGHTS: Final = {
     Fault.PARTITION: 10,
     Fault.HEAL: 8,
@@ -182,7 +185,7 @@ def generate_plan(seed: int) -> Plan:
     latency = None
     if rng.random() < 0.5:
         latency = Latency(0.0005, rng.choice([0.002, 0.02, 0.1]), seed)
-    return Plan(
+    plan = Plan(
         seed=seed,
         config=config,
         transport=rng.choice(["shm", "shm", "socket"]),
@@ -193,6 +196,9 @@ def generate_plan(seed: int) -> Plan:
         request_delay=rng.choice([0.0, 0.0, 0.001, 0.01]),
         limits=_random_limits(rng),
     )
+    # A daemon that is too slow for a program to connect within its `patience` would look like a violation.
+    patience = min(program.patience for program in plan.programs)
+    return replace(plan, request_delay=min(plan.request_delay, patience / _MAX_CONNECT_REQUESTS))
 
 
 def _valid_config(rng: random.Random) -> ClusterConfig:
