@@ -166,10 +166,14 @@ async def test_members_of_all_groups(cluster):
 
 
 async def test_groups_deletes_its_iterator(cluster, monkeypatch):
-    requests = record_requests(monkeypatch, CpgService, wire.ITERATION_FINALIZE)
+    requests = record_requests(monkeypatch, CpgService, wire.ITERATION_NEXT, wire.ITERATION_FINALIZE)
     async with Cpg.initialize(address=cluster.address(2)) as cpg:
         assert await cpg.groups() == []
-    assert len(requests) == 1
+        assert await cpg.groups() == []
+    first_step, first_deletion, second_step, second_deletion = (
+        request.iteration_handle for request in requests
+    )
+    assert (first_deletion, second_deletion) == (first_step, second_step)
 
 
 # --- sending ---
