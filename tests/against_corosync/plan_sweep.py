@@ -133,6 +133,9 @@ class TrackingReader(Reader):
         for daemon in daemons[:count]:
             self.untrack(daemon.nodeid)
             daemon.kill()
+        return self.becomes_quorate()
+
+    def becomes_quorate(self):
         try:
             eventually(lambda: self.margin() >= 0)
         except DeadlineError:
@@ -160,6 +163,8 @@ def follow_plan(reader, plan, outcome, crash_after=None):
         margin = reader.follow(step.text)
         is_rolling_restart = margin is not None
         if not is_rolling_restart:
+            if step.is_quorate and not was_quorate:
+                reader.becomes_quorate()  # A Lease only votes again in its next round.
             margin = reader.margin()
         losses = reader.take_losses()
         outcome.steps += 1
