@@ -33,6 +33,7 @@ from votequorum_ipc import (
 from votequorum_ipc import cmap as cmap_module
 from votequorum_ipc._runtime.backend import move_on_after, sleep
 from votequorum_ipc.cmap import Cmap, KeyChange, TrackType, TypedValue, Value
+from votequorum_ipc.daemon.node.keys import Key
 from votequorum_ipc.daemon.services.cmap import CmapService
 from votequorum_ipc.testing import simulated_cluster
 from votequorum_ipc.types import ValueType
@@ -84,6 +85,17 @@ async def test_unknown_map_is_rejected(unused_address):
         await Cmap.initialize(map="other", address=unused_address)
 
 
+async def test_corosync_2_has_no_stats_map(cluster, stats):
+    """The rejected handle closes its connection, which deletes that connection's statistics."""
+    await stats.track_add("stats.ipcs.", TrackType.ADD | TrackType.DELETE | TrackType.PREFIX)
+    cluster._node(2).icmap.put(cmap_module.COROSYNC_2_KEY, Key.of(ValueType.UINT32, 0))
+    with pytest.raises(NotSupported, match="'stats' map requires corosync 3"):
+        await Cmap.initialize(map="stats", address=cluster.address(2))
+    with fail_after(DEADLINE):
+        while (await stats.next_event()).change is not TrackType.DELETE:
+            pass
+
+
 async def test_notify_callback(cluster):
     events = []
     async with Cmap.initialize(notify=events.append, address=cluster.address(2)) as cmap:
@@ -132,6 +144,11 @@ async def test_items(cmap):
     await cmap.set("example.a", "one")
     await cmap.set("example.b", 2, ValueType.UINT8)
     assert await cmap.items("example.") == {"example.a": "one", "example.b": 2}
+
+
+async def test_items_without_prefix(cmap):
+    items = await cmap.items()
+    assert (items["nodelist.local_node_pos"], items["totem.cluster_name"]) == (1, "simulated")
 
 
 async def test_get_all(cmap):

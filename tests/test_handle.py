@@ -23,6 +23,8 @@ from tests.ipc.server_thread import response, threaded_server
 from tests.support import both_transports, wait_for_queued_events
 from votequorum_ipc import (
     BadHandle,
+    Busy,
+    Cfg,
     Cmap,
     Cpg,
     CsErrorCode,
@@ -43,10 +45,12 @@ from votequorum_ipc import (
 )
 from votequorum_ipc._runtime.backend import checkpoint, current, move_on_after
 from votequorum_ipc.daemon.service import status
+from votequorum_ipc.daemon.services.cfg import CfgService
 from votequorum_ipc.daemon.services.cmap import CmapService
 from votequorum_ipc.daemon.services.cpg import CpgService
 from votequorum_ipc.daemon.services.votequorum import VotequorumService
 from votequorum_ipc.testing import simulated_cluster
+from votequorum_ipc.wire import cfg as cfg_wire
 from votequorum_ipc.wire import cmap as cmap_wire
 from votequorum_ipc.wire import cpg as cpg_wire
 from votequorum_ipc.wire import votequorum as wire
@@ -66,7 +70,16 @@ async def vq(cluster, dispatched):
     return vq
 
 
-# --- closing ---
+# --- attributes and closing ---
+
+
+@all_backends()
+async def test_user_context_can_be_stored_on_handle(any_daemon: AnyDaemon) -> None:
+    async with await Votequorum.initialize() as handle:
+        assert handle.context is None
+        handle.context = marker = object()
+        await handle.getinfo()
+        assert handle.context is marker
 
 
 async def test_connection_is_exposed(vq):
@@ -93,6 +106,18 @@ async def test_finalize_makes_last_calls(cluster, monkeypatch):
     cpg = await Cpg.initialize(address=cluster.address(2))
     await cpg.finalize()
     assert len(requests) == 1
+
+
+async def test_cancelled_finalize_ends_connection(cluster):
+    """`Cpg` waits for the response to its last call, which a paused daemon never sends."""
+    cpg = await Cpg.initialize(address=cluster.address(2))
+    cluster.pause(2)
+    async with task_group() as group:
+        group.start(cpg.finalize)
+        await settled()
+        assert "open" in repr(cpg.connection)
+        group.cancel()
+    assert "closed" in repr(cpg.connection)
 
 
 async def test_aclose_after_finalize_does_nothing(vq):
@@ -212,6 +237,46 @@ async def test_dispatch_blocks_by_default(vq, dispatched):
             await vq.finalize()
 
 
+async def test_dispatch_awaits_async_callback(cluster, dispatched):
+    async def record(event):
+        await checkpoint()
+        dispatched.append(event.expected_votes)
+
+    vq = await cluster.connect(2, expectedvotes_notify=record)
+    await vq.trackstart(flags=TrackFlags.CHANGES_ONLY)
+    await vq.setexpected(5)
+    await vq.dispatch(DispatchFlags.ALL)
+    assert dispatched == [5]
+
+
+@all_backends()
+async def test_callback_exception_propagates(
+    any_daemon: AnyDaemon,
+) -> None:
+    """The exception reaches the caller of `dispatch`, and consumes only one event."""
+
+    def fail(_: NodelistNotification) -> None:
+        raise LookupError("from the callback")
+
+    async with await Votequorum.initialize(nodelist_notify=fail) as handle:
+        await handle.trackstart()
+        with pytest.raises(LookupError, match="from the callback"):
+            await handle.dispatch(DispatchFlags.ALL)
+        assert isinstance(await handle.next_event(), QuorumNotification)
+
+
+@all_backends()
+async def test_event_without_callback_is_dropped(any_daemon: AnyDaemon) -> None:
+    """The dropped event still counts for `DispatchFlags.ONE`."""
+    called: list[object] = []
+    async with await Votequorum.initialize(quorum_notify=called.append) as handle:
+        await handle.trackstart()
+        await handle.dispatch(DispatchFlags.ONE)
+        assert called == []
+        await handle.dispatch(DispatchFlags.ONE)
+        assert [type(event) for event in called] == [QuorumNotification]
+
+
 async def test_dispatch_returns_if_cluster_stops():
     with fail_after(DEADLINE):
         async with task_group() as group, simulated_cluster(1) as cluster:
@@ -229,6 +294,28 @@ async def test_fileno_signals_event(vq):
 
 
 # --- calls ---
+
+
+async def test_deferred_call_delays_later_request(cluster, monkeypatch):
+    """The daemon responds to `try_shutdown` only after the tracker has replied."""
+
+    async def try_shutdown():
+        with pytest.raises(Busy):
+            await cfg.try_shutdown()
+
+    requests = record_requests(monkeypatch, CfgService, cfg_wire.LOCAL_GET)
+    address = cluster.address(2)
+    async with Cfg.initialize(address=address) as cfg, Cfg.initialize(address=address) as tracker:
+        await tracker.trackstart()
+        with fail_after(DEADLINE):
+            async with task_group() as group:
+                group.start(try_shutdown)
+                await tracker.next_event()
+                group.start(cfg.local_get)
+                await settled()
+                assert requests == []
+                await tracker.replyto_shutdown(False)
+    assert len(requests) == 1
 
 
 async def test_batch_returns_results_and_errors(vq):
@@ -434,34 +521,6 @@ async def test_finalize_in_callback_raises_bad_handle(any_daemon: AnyDaemon) -> 
             await handle.dispatch(DispatchFlags.ALL)
 
 
-@all_backends()
-async def test_callback_exception_propagates(
-    any_daemon: AnyDaemon,
-) -> None:
-    """The exception reaches the caller of `dispatch`, and consumes only one event."""
-
-    def fail(_: NodelistNotification) -> None:
-        raise LookupError("from the callback")
-
-    async with await Votequorum.initialize(nodelist_notify=fail) as handle:
-        await handle.trackstart()
-        with pytest.raises(LookupError, match="from the callback"):
-            await handle.dispatch(DispatchFlags.ALL)
-        assert isinstance(await handle.next_event(), QuorumNotification)
-
-
-@all_backends()
-async def test_event_without_callback_is_dropped(any_daemon: AnyDaemon) -> None:
-    """The dropped event still counts for `DispatchFlags.ONE`."""
-    called: list[object] = []
-    async with await Votequorum.initialize(quorum_notify=called.append) as handle:
-        await handle.trackstart()
-        await handle.dispatch(DispatchFlags.ONE)
-        assert called == []
-        await handle.dispatch(DispatchFlags.ONE)
-        assert [type(event) for event in called] == [QuorumNotification]
-
-
 @all_backends(without={"blocking": TASKS})
 async def test_events_are_yielded_in_order(tracked: tuple[Votequorum, list[object]]) -> None:
     handle, _ = tracked
@@ -552,15 +611,6 @@ async def test_new_event_makes_fileno_readable(
         async with await Votequorum.initialize() as other:
             await other.setexpected(MANY_VOTES + 2)
     assert called == votes(2)
-
-
-@all_backends()
-async def test_user_context_can_be_stored_on_handle(any_daemon: AnyDaemon) -> None:
-    async with await Votequorum.initialize() as handle:
-        assert handle.context is None
-        handle.context = marker = object()
-        await handle.getinfo()
-        assert handle.context is marker
 
 
 @all_backends(without={"blocking": TASKS})
