@@ -269,8 +269,8 @@ class _Planner:
         if self._device_votes_can_dip:
             yield (
                 "the cluster can lose quorum for a moment during the reload that leaves one node, because "
-                "the device's default votes fall to 0 before the quorum does; to avoid that, change to a "
-                "file that gives that node quorum_votes: 2 instead of the device"
+                "the device's default votes fall to 0 before the quorum does; to avoid that, give the "
+                "node that stays up quorum_votes: 2 instead of the device, for as long as it is alone"
             )
         if self._votes_can_overshoot and _tracks(self._old):
             yield (
