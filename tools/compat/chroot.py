@@ -98,7 +98,9 @@ class Chroot:
         self._register_emulator()
         if self.path.exists():
             shutil.rmtree(self.path)
-        command = ["mmdebstrap", "--variant=minbase", f"--architectures={self.cell.arch}"]
+        # If mmdebstrap were killed and left /dev/shm mounted, the next run would delete the host's files.
+        command = ["unshare", "--mount", "--propagation", "private"]
+        command += ["mmdebstrap", "--variant=minbase", f"--architectures={self.cell.arch}"]
         command += ["--dpkgopt=force-unsafe-io"]  # After a crash, we recreate the chroot anyway.
         if self.cell.unreleased:
             command += ['--aptopt=Acquire::Check-Valid-Until "false"']
