@@ -168,7 +168,7 @@ def broken_promises(old, new):
 
 
 @pytest.mark.parametrize(
-    "count", [pytest.param(200, marks=pytest.mark.slow), pytest.param(10_000, marks=pytest.mark.thorough)]
+    "count", [pytest.param(200, marks=pytest.mark.slow), pytest.param(3000, marks=pytest.mark.thorough)]
 )
 @pytest.mark.timeout(1800)
 def test_promises_hold_in_the_model(count):

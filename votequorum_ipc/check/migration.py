@@ -511,14 +511,13 @@ class _Planner:
             self._add_step(f"start {device_program(self._new)} on all nodes")
 
     def _keeps_old_quorum(self) -> bool:
-        """Return whether the rolling restart, which is the last step, leaves a quorum that no reload lowers.
+        """Return whether the last step, a rolling restart, can leave a quorum that no reload lowers.
 
-        A node that rejoins peers without quorum doesn't adopt their expected votes. But when its device
-        makes them quorate, it adopts their quorum. A reload then finds no change in the expected votes.
+        A node that rejoins peers without quorum doesn't adopt their expected votes. But once they are
+        quorate again, it can adopt their quorum. A reload then finds no change in the expected votes.
         """
         before, restart = self._steps[-2:]
-        has_device = self._loaded.device is not None
-        return has_device and before.is_quorate and not restart.is_quorate
+        return before.is_quorate and not restart.is_quorate
 
     def _change_votes_before_device(self) -> None:
         """Reload without the device first, if expecting a peer's old votes and the device's is too much."""
