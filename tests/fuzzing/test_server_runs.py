@@ -430,7 +430,9 @@ def test_usual_leak_hides_no_crash(server, shown, monkeypatch):
 @pytest.mark.extended
 @pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("valgrind"), reason="valgrind is not installed")
-def test_valgrind_error_fails(server):
+def test_valgrind_error_fails(server, monkeypatch):
+    # On a busy machine, valgrind can take longer than the default to start.
+    monkeypatch.setattr("votequorum_ipc.fuzzing.command.START_TIMEOUT", DEADLINE)
     valgrind = ["valgrind", "-q", "--error-exitcode=1"]
     assert "Invalid write" in report_of([*valgrind, *server("overflow", sanitizer=None)], timeout=DEADLINE)
 
