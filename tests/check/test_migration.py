@@ -159,6 +159,7 @@ PLANS = {
         ["stop corosync on node 5", "install the new file", ROLLING, RELOAD],
     ),
     "no tracking, and no quorum during the restart": (conf(5, TRACKING), conf(3), FULL_STOP),
+    "no tracking, and no quorum despite a device": (conf(5, TRACKING, *LMS), conf(3, *LMS), FULL_STOP),
     "new device": (conf(2), conf(2, *DEVICE), [RELOAD, "start corosync-qdevice"]),
     "no device": (conf(2, *DEVICE), conf(2), ["stop corosync-qdevice", RELOAD]),
     "device host": (
