@@ -47,12 +47,32 @@ def slug(heading: str) -> str:
 
 
 REFERENCE = re.compile(
-    r'(?:"(?P<heading>[^"]+)" (?:\w+ )?in )?'
+    r"""(?:(?P<heading>"[^"]+"|'[^']+') (?:\w+ )?in )?"""
     r"(?P<path>(?:docs|protocol_specs)/[\w/-]+\.md)(?:#(?P<anchor>[\w-]+))?"
 )
-"""Matches a page's path with an optional anchor, or `"Heading" in PATH`."""
+"""Matches a page's path with an optional anchor, or `"Heading" in PATH` with either kind of quotes."""
 
 SOURCES = ["votequorum_ipc", "contrib", "examples", "debian", "fuzz", "tools", "bench", "harness", "tests"]
+
+
+def find_references(text: str) -> list[re.Match[str]]:
+    """A reference can span lines, and the string literals that make up a message."""
+    joined = re.sub(r'"\n\s*f?"', "", text)
+    return list(REFERENCE.finditer(" ".join(joined.split())))
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        'See "Taking a node down" in\n    PATH.',
+        "\"set 'votes: 1', and see 'Taking a node down' in PATH\"",
+        '"see \'Taking a "\n    f"node down\' in "\n    "PATH"',
+    ],
+    ids=["docstring", "message", "wrapped message"],
+)
+def test_quoted_heading_is_found(source: str) -> None:
+    [found] = find_references(source.replace("PATH", "docs/operations/lease.md"))
+    assert slug(found["heading"]) == "taking-a-node-down"
 
 
 def test_named_pages_exist() -> None:
@@ -60,8 +80,7 @@ def test_named_pages_exist() -> None:
     references = []
     for file in files:
         if file.is_file() and file.suffix != ".pyc":
-            unwrapped = " ".join(file.read_text(errors="replace").split())
-            references += [(file, found) for found in REFERENCE.finditer(unwrapped)]
+            references += [(file, found) for found in find_references(file.read_text(errors="replace"))]
     assert sum(bool(found["heading"]) for _, found in references) > 5
 
     broken = []
