@@ -407,18 +407,6 @@ async def test_close_times_out_if_mcast_is_undelivered(held, monkeypatch):
                 await cpg.mcast(b"never")
 
 
-@pytest.mark.parametrize("size", [1, WHOLE + 1])
-@pytest.mark.parametrize("method", ["finalize", "close"])
-def test_blocking_close_timeout_warns_of_delivery(shm_daemon, method, size):
-    """A program that took the messages for lost would send them twice."""
-    with blocking.Cpg.initialize() as cpg:
-        cpg.join("group")
-        cpg.mcast(bytes(size))
-        with pytest.raises(Timeout, match="may still be delivered"):
-            getattr(cpg, method)(timeout=0)
-        assert "closed" in repr(cpg)
-
-
 async def test_exception_in_with_block_does_not_wait_for_delivery(held):
     """We couldn't report a loss anyway, and Ctrl-C must not wait for the cluster."""
     async with simulated_cluster(1) as cluster:

@@ -14,11 +14,9 @@ from votequorum_ipc import (
     InvalidParam,
     NodelistNotification,
     Quorum,
-    Timeout,
     TrackFlags,
     TryAgain,
     Votequorum,
-    blocking,
     retry,
 )
 from votequorum_ipc._runtime.backend import current_time, move_on_after
@@ -38,14 +36,6 @@ def test_forgotten_await_raises_helpful_error(unused_address: str) -> None:
         with pytest.raises(AttributeError, match=r"no attribute .getinfo.; did you forget `async with`"):
             connecting.getinfo()
         assert not hasattr(connecting, "getinfo")
-
-
-@pytest.mark.parametrize(
-    "cls", [blocking.Votequorum, blocking.Quorum, blocking.Cmap, blocking.Cfg], ids=lambda cls: cls.__name__
-)
-def test_instantiating_blocking_client_directly_raises(cls: type) -> None:
-    with pytest.raises(TypeError, match=rf"with {cls.__name__}\.initialize\(\)"):
-        cls()
 
 
 @all_backends()
@@ -70,16 +60,6 @@ async def test_iterating_before_trackstart_warns(any_shm_daemon: AnyDaemon) -> N
         assert scope.cancelled_caught
         await handle.trackstart()
         await anext(handle.events())
-
-
-def test_warning_points_to_the_calling_file(simulated_corosync):
-    with (
-        blocking.Votequorum.initialize() as vq,
-        pytest.warns(UserWarning, match="no event") as warned,
-        pytest.raises(Timeout),
-    ):
-        next(vq.events(timeout=0))
-    assert warned[0].filename == __file__
 
 
 @all_backends(without={"blocking": TASKS})

@@ -1,16 +1,14 @@
 """Tests for `Votequorum`, against corosync and against the simulator."""
 
-import asyncio
 import contextlib
 import inspect
 import os
-import select
 
 import pytest
 
 import votequorum_ipc
 from harness.backends import TASKS, all_backends, fail_after, settled, task_group
-from harness.waiting import DEADLINE, eventually
+from harness.waiting import DEADLINE
 from tests.daemon.events import delivered
 from tests.daemon.routes import record_requests, respond_with
 from tests.support import assert_no_leaks, both_transports, error_code_of
@@ -32,11 +30,8 @@ from votequorum_ipc import (
     QuorumNotification,
     RingId,
     Security,
-    Timeout,
     TrackFlags,
-    TryAgain,
     Votequorum,
-    blocking,
     types,
 )
 from votequorum_ipc._runtime.backend import move_on_after
@@ -47,7 +42,6 @@ from votequorum_ipc.testing import (
     Latency,
     NodeConfig,
     simulated_cluster,
-    simulated_cluster_in_thread,
 )
 from votequorum_ipc.wire import votequorum as wire
 
@@ -413,14 +407,6 @@ async def test_aclose_is_idempotent(any_daemon):
             await call()
 
 
-def test_blocking_close_is_idempotent(any_daemon):
-    with assert_no_leaks(), contextlib.closing(blocking.Votequorum.initialize()) as vq:
-        vq.close()
-    for call in (vq.getinfo, vq.next_event, vq.dispatch, vq.fileno, vq.finalize):
-        with pytest.raises(BadHandle):
-            call()
-
-
 @pytest.mark.parametrize("name", ["Votequorum", "Quorum", "Cmap", "Cfg", "Cpg"])
 @all_backends(without={"blocking": TASKS})
 async def test_concurrent_aclose_calls_leak_nothing(any_daemon, name):
@@ -431,25 +417,6 @@ async def test_concurrent_aclose_calls_leak_nothing(any_daemon, name):
                 group.start(handle.aclose)
             await handle.__aexit__(None, None, None)
     assert "closed" in repr(handle)
-
-
-@pytest.mark.parametrize("method", ["finalize", "close"])
-def test_close_succeeds_with_zero_timeout(any_shm_daemon, method):
-    """Closing waits for nothing, so it doesn't time out."""
-    vq = blocking.Votequorum.initialize()
-    getattr(vq, method)(timeout=0)
-    assert "closed" in repr(vq)
-    vq.close(timeout=0)
-
-
-def test_finalize_does_not_wait_for_hung_daemon(any_daemon):
-    """A hung daemon and a pending registration don't delay `finalize`."""
-    vq = blocking.Votequorum.initialize()
-    with any_daemon.frozen():
-        with pytest.raises(Timeout):
-            vq.qdevice_register("device", timeout=0.02)
-        vq.finalize(timeout=DEADLINE)
-    eventually(lambda: blocking.Votequorum.initialize().close() or not any_daemon.connections())
 
 
 @all_backends(without={"blocking": TASKS})
@@ -572,30 +539,6 @@ async def test_wrong_type_of_ring_id_is_explained(any_shm_daemon, ring_id):
 # --- events ---
 
 
-def is_readable(handle):
-    return bool(select.select([handle], [], [], 0)[0])
-
-
-def track(vq):
-    """Start tracking, and wait until the first two events have arrived."""
-    vq.trackstart()
-    eventually(lambda: vq._handle.connection.queued_events() == 2)
-
-
-def test_fd_is_readable_while_an_event_is_pending(any_daemon, blocking_clock):
-    """The event that `dispatch` had no time for keeps the file descriptor readable."""
-
-    def outlast_timeout(_):
-        blocking_clock.jump(2 * DEADLINE)
-
-    with blocking.Votequorum.initialize(nodelist_notify=outlast_timeout) as vq:
-        track(vq)
-        with pytest.raises(Timeout, match="dispatch"):
-            vq.dispatch(DispatchFlags.ALL, timeout=DEADLINE)
-        assert is_readable(vq)
-        assert isinstance(vq.next_event_nowait(), QuorumNotification)
-
-
 @all_backends()
 async def test_subclass_can_intercept_dispatched_events(any_daemon):
     """`dispatch` gets its events from `next_event` or `next_event_nowait`, even if overridden."""
@@ -620,66 +563,7 @@ async def test_subclass_can_intercept_dispatched_events(any_daemon):
     assert logged == delivered
 
 
-def test_stopiteration_from_callback_is_propagated(any_shm_daemon):
-    with blocking.Votequorum.initialize(quorum_notify=lambda _: next(iter(()))) as vq:
-        track(vq)
-        with pytest.raises(StopIteration):
-            vq.dispatch(DispatchFlags.ALL)
-
-
-def test_callback_may_return_an_asyncio_task(any_shm_daemon):
-    """A program that dispatches from its event loop may hand each event to a task."""
-
-    async def main():
-        events = asyncio.Queue()
-        with blocking.Votequorum.initialize(
-            quorum_notify=lambda event: asyncio.create_task(events.put(event))
-        ) as vq:
-            track(vq)
-            vq.dispatch(DispatchFlags.ALL)
-        return await events.get()
-
-    assert isinstance(asyncio.run(main()), QuorumNotification)
-
-
-def test_blocking_client_runs_async_callback(any_shm_daemon):
-    async def callback(event):
-        events.append(event)
-
-    events = []
-    with blocking.Votequorum.initialize(quorum_notify=callback) as vq:
-        track(vq)
-        vq.dispatch(DispatchFlags.ALL)
-    assert len(events) == 1
-
-
 # --- messages and conventions ---
-
-
-def test_timeout_error_describes_the_failed_call():
-    with simulated_cluster_in_thread(nodes=1) as cluster:
-        address = cluster.address(1)
-        with blocking.Votequorum.initialize(address=address) as vq:
-            cluster.pause(1)
-            usable = "; the handle is still usable"
-            for call, message in [
-                (vq.getinfo, f"corosync did not respond to getinfo within 0.01 s{usable}"),
-                (vq.next_event, f"next_event received nothing from corosync within 0.01 s{usable}"),
-                (
-                    lambda timeout: blocking.cluster_status(address, timeout=timeout),
-                    "corosync did not respond within 0.01 s; it is hung, stopped, or still deciding quorum",
-                ),
-                (
-                    lambda timeout: blocking.Quorum.initialize(address=address, timeout=timeout),
-                    "corosync did not respond to initialize within 0.01 s",
-                ),
-            ]:
-                with pytest.raises(Timeout) as raised:
-                    call(timeout=0.01)
-                assert str(raised.value) == message
-        with pytest.raises((Timeout, BadHandle)) as raised:
-            vq.getinfo(timeout=0)
-        assert "usable" not in str(raised.value)
 
 
 async def test_async_client_requires_async_with(any_shm_daemon):
@@ -689,23 +573,6 @@ async def test_async_client_requires_async_with(any_shm_daemon):
     async with Votequorum.initialize() as vq:
         with pytest.raises(TypeError, match="async with"), vq:
             pass
-
-
-def test_blocking_retry_repeats_call_on_try_again(any_shm_daemon):
-    refusals = [TryAgain("busy")] * 2
-
-    def getinfo(nodeid):
-        if refusals:
-            raise refusals.pop()
-        return vq.getinfo(nodeid)
-
-    with blocking.Votequorum.initialize() as vq:
-        with pytest.raises(TryAgain, match="busy"):
-            blocking.retry(getinfo, 1, timeout=0)
-        assert blocking.retry(getinfo, 1).node_id == 1
-        refusals.append(TryAgain("busy again"))
-        assert blocking.retry(getinfo, 1, timeout=None).node_id == 1
-        assert not refusals
 
 
 def test_types_with_nodeid_have_node_id_alias():

@@ -23,9 +23,11 @@ from harness.daemon import Daemon
 from harness.waiting import DEADLINE, eventually
 from tests import ROOT
 from tests.conftest import AnyDaemon
+from tests.cpg_members import WHOLE
 from tests.ipc.signals import signal_while_waiting
 from tests.support import assert_no_leaks
 from votequorum_ipc import (
+    BadHandle,
     Busy,
     DispatchFlags,
     ExpectedVotesNotification,
@@ -40,9 +42,10 @@ from votequorum_ipc import Votequorum as AsyncVotequorum
 from votequorum_ipc import blocking as package
 from votequorum_ipc._runtime import backend
 from votequorum_ipc._runtime.backend import move_on_after
-from votequorum_ipc.blocking import Cfg, Cmap, Cpg, Quorum, Votequorum
+from votequorum_ipc.blocking import Cfg, Cmap, Cpg, Quorum, Votequorum, cluster_status
 from votequorum_ipc.blocking.handle import Handle
 from votequorum_ipc.cmap import TrackType
+from votequorum_ipc.testing import simulated_cluster_in_thread
 
 
 @pytest.fixture
@@ -372,3 +375,148 @@ def test_iterator_survives_abandoned_generator(any_shm_daemon):
         events = vq.events(timeout=DEADLINE)
         assert isinstance(next(forward()), NodelistNotification)
         assert isinstance(next(forward()), QuorumNotification)
+
+
+# --- closing ---
+
+
+def test_close_is_idempotent(any_daemon):
+    with assert_no_leaks(), contextlib.closing(Votequorum.initialize()) as vq:
+        vq.close()
+    for call in (vq.getinfo, vq.next_event, vq.dispatch, vq.fileno, vq.finalize):
+        with pytest.raises(BadHandle):
+            call()
+
+
+@pytest.mark.parametrize("method", ["finalize", "close"])
+def test_close_succeeds_with_zero_timeout(any_shm_daemon, method):
+    """Closing waits for nothing, so it doesn't time out."""
+    vq = Votequorum.initialize()
+    getattr(vq, method)(timeout=0)
+    assert "closed" in repr(vq)
+    vq.close(timeout=0)
+
+
+def test_finalize_does_not_wait_for_hung_daemon(any_daemon):
+    """A hung daemon and a pending registration don't delay `finalize`."""
+    vq = Votequorum.initialize()
+    with any_daemon.frozen():
+        with pytest.raises(Timeout):
+            vq.qdevice_register("device", timeout=0.02)
+        vq.finalize(timeout=DEADLINE)
+    eventually(lambda: Votequorum.initialize().close() or not any_daemon.connections())
+
+
+@pytest.mark.parametrize("size", [1, WHOLE + 1])
+@pytest.mark.parametrize("method", ["finalize", "close"])
+def test_close_timeout_warns_of_delivery(shm_daemon, method, size):
+    """A program that took the messages for lost would send them twice."""
+    with Cpg.initialize() as cpg:
+        cpg.join("group")
+        cpg.mcast(bytes(size))
+        with pytest.raises(Timeout, match="may still be delivered"):
+            getattr(cpg, method)(timeout=0)
+        assert "closed" in repr(cpg)
+
+
+# --- dispatching ---
+
+
+def is_readable(handle):
+    return bool(select.select([handle], [], [], 0)[0])
+
+
+def track(vq):
+    """Start tracking, and wait until the first two events have arrived."""
+    vq.trackstart()
+    eventually(lambda: vq._handle.connection.queued_events() == 2)
+
+
+def test_fd_is_readable_while_an_event_is_pending(any_daemon, blocking_clock):
+    """The event that `dispatch` had no time for keeps the file descriptor readable."""
+
+    def outlast_timeout(_):
+        blocking_clock.jump(2 * DEADLINE)
+
+    with Votequorum.initialize(nodelist_notify=outlast_timeout) as vq:
+        track(vq)
+        with pytest.raises(Timeout, match="dispatch"):
+            vq.dispatch(DispatchFlags.ALL, timeout=DEADLINE)
+        assert is_readable(vq)
+        assert isinstance(vq.next_event_nowait(), QuorumNotification)
+
+
+def test_stopiteration_from_callback_is_propagated(any_shm_daemon):
+    with Votequorum.initialize(quorum_notify=lambda _: next(iter(()))) as vq:
+        track(vq)
+        with pytest.raises(StopIteration):
+            vq.dispatch(DispatchFlags.ALL)
+
+
+def test_callback_may_return_an_asyncio_task(any_shm_daemon):
+    """A program that dispatches from its event loop may hand each event to a task."""
+
+    async def main():
+        events = asyncio.Queue()
+        with Votequorum.initialize(quorum_notify=lambda event: asyncio.create_task(events.put(event))) as vq:
+            track(vq)
+            vq.dispatch(DispatchFlags.ALL)
+        return await events.get()
+
+    assert isinstance(asyncio.run(main()), QuorumNotification)
+
+
+def test_client_runs_async_callback(any_shm_daemon):
+    async def callback(event):
+        events.append(event)
+
+    events = []
+    with Votequorum.initialize(quorum_notify=callback) as vq:
+        track(vq)
+        vq.dispatch(DispatchFlags.ALL)
+    assert len(events) == 1
+
+
+# --- error messages ---
+
+
+def test_timeout_error_describes_the_failed_call():
+    with simulated_cluster_in_thread(nodes=1) as cluster:
+        address = cluster.address(1)
+        with Votequorum.initialize(address=address) as vq:
+            cluster.pause(1)
+            usable = "; the handle is still usable"
+            for call, message in [
+                (vq.getinfo, f"corosync did not respond to getinfo within 0.01 s{usable}"),
+                (vq.next_event, f"next_event received nothing from corosync within 0.01 s{usable}"),
+                (
+                    lambda timeout: cluster_status(address, timeout=timeout),
+                    "corosync did not respond within 0.01 s; it is hung, stopped, or still deciding quorum",
+                ),
+                (
+                    lambda timeout: Quorum.initialize(address=address, timeout=timeout),
+                    "corosync did not respond to initialize within 0.01 s",
+                ),
+            ]:
+                with pytest.raises(Timeout) as raised:
+                    call(timeout=0.01)
+                assert str(raised.value) == message
+        with pytest.raises((Timeout, BadHandle)) as raised:
+            vq.getinfo(timeout=0)
+        assert "usable" not in str(raised.value)
+
+
+@pytest.mark.parametrize("cls", [Votequorum, Quorum, Cmap, Cfg], ids=lambda cls: cls.__name__)
+def test_instantiating_client_directly_raises(cls: type) -> None:
+    with pytest.raises(TypeError, match=rf"with {cls.__name__}\.initialize\(\)"):
+        cls()
+
+
+def test_warning_points_to_the_calling_file(simulated_corosync):
+    with (
+        Votequorum.initialize() as vq,
+        pytest.warns(UserWarning, match="no event") as warned,
+        pytest.raises(Timeout),
+    ):
+        next(vq.events(timeout=0))
+    assert warned[0].filename == __file__

@@ -89,3 +89,13 @@ def signal_while_waiting(handle: Any, handler: Callable[[], object]) -> Iterator
                 is_done = True
     finally:
         signal.signal(signal.SIGUSR1, before)
+
+
+def is_interrupted(call: Callable[[], object], place: int) -> bool:
+    """Return whether the call was interrupted at the given point."""
+    try:
+        with signal_at(place):
+            call()
+    except Raised:
+        return True
+    return False

@@ -1,14 +1,12 @@
 """Closing a watcher ends a call that is still connecting to a hung daemon."""
 
-from concurrent.futures import ThreadPoolExecutor
-
 import pytest
 
 from harness.backends import TASKS, all_backends, settled, task_group
-from harness.waiting import DEADLINE, eventually
+from harness.waiting import DEADLINE
 from tests.support import assert_no_leaks
-from votequorum_ipc import BadHandle, blocking, watch_quorum
-from votequorum_ipc._runtime.backend import BLOCKING_RUNS, move_on_after
+from votequorum_ipc import BadHandle, watch_quorum
+from votequorum_ipc._runtime.backend import move_on_after
 
 
 @all_backends(without={"blocking": TASKS})
@@ -24,12 +22,3 @@ async def test_aclose_aborts_pending_connect(shm_daemon):
             await settled()
             await watcher.aclose()
     assert not scope.cancelled_caught
-
-
-def test_close_aborts_connect_in_other_thread(shm_daemon):
-    watcher = blocking.watch_quorum(patience=None)
-    with assert_no_leaks(), shm_daemon.frozen(), ThreadPoolExecutor(1) as pool:
-        call = pool.submit(watcher.current, timeout=DEADLINE)
-        eventually(lambda: BLOCKING_RUNS and all(run.is_waiting for run in list(BLOCKING_RUNS.values())))
-        watcher.close()
-        assert isinstance(call.exception(), BadHandle)

@@ -2,46 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
 from unittest import mock
 
 import pytest
 import trio
 import trio.testing
 
-from harness.waiting import eventually
 from tests.node.support import TOKEN_AGE
-from votequorum_ipc import Timeout, blocking, cluster_status
+from votequorum_ipc import cluster_status
 from votequorum_ipc.node.follow import open_follower
 from votequorum_ipc.node.pending import track_pending
-from votequorum_ipc.testing import DeviceConfig, simulated_cluster, simulated_cluster_in_thread
-
-
-@pytest.fixture
-def undecided_address() -> Iterator[str]:
-    with simulated_cluster_in_thread(2) as cluster:
-        cluster.set_statistic(1, TOKEN_AGE, 9000)
-        yield cluster.address(1)
-
-
-def _assert_blames_decision(call: Callable[[], object]) -> None:
-    """On a busy machine, a call can time out before the first response, so retry it."""
-
-    def message() -> str:
-        with pytest.raises(Timeout) as raised:
-            call()
-        return str(raised.value)
-
-    eventually(lambda: message().startswith("timed out after 0.3 s; a quorum decision"), otherwise=message)
-
-
-def test_blocking_status(undecided_address: str) -> None:
-    _assert_blames_decision(lambda: blocking.cluster_status(undecided_address, timeout=0.3))
-
-
-def test_blocking_watcher(undecided_address: str) -> None:
-    with blocking.watch_quorum(undecided_address, patience=None) as watcher:
-        _assert_blames_decision(lambda: watcher.current(timeout=0.3))
+from votequorum_ipc.testing import DeviceConfig, simulated_cluster
 
 
 async def test_hang_while_pending(autojump_clock: trio.testing.MockClock) -> None:

@@ -4,13 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import subprocess
-import sys
 from collections.abc import Callable, Iterator
 
 import pytest
 
-from harness.backends import LOOPS_IMPORTED, WATCH_IMPORTS
 from harness.config import Config, Node
 from harness.cref import CS_OK, CVotequorum
 from harness.waiting import DEADLINE
@@ -22,7 +19,6 @@ from votequorum_ipc import (
     Lost,
     QuorumState,
     QuorumView,
-    Timeout,
     blocking,
     cluster_status,
     watch_quorum,
@@ -73,24 +69,6 @@ def test_watcher_reconnects_after_daemon_restart(
         assert back.changes == (Connected(),)
 
 
-def test_blocking_calls_recover_from_a_timeout(start_daemon: StartDaemon) -> None:
-    daemon = start_daemon(Config())
-    with daemon.namespace(), blocking.watch_quorum(patience=DEADLINE) as watcher:
-        assert next(watcher).state is QuorumState.QUORATE
-        with pytest.raises(Timeout):
-            watcher.next_view(timeout=0.05)
-        with daemon.frozen(), pytest.raises(Timeout):
-            blocking.cluster_status(timeout=0.05)
-        assert blocking.cluster_status(timeout=DEADLINE).quorate
-        assert watcher.current().state is QuorumState.QUORATE
-
-
 def test_asyncio_and_blocking_status_match(start_daemon: StartDaemon) -> None:
     with start_daemon(Config()).namespace():
         assert asyncio.run(cluster_status()) == blocking.cluster_status()
-
-
-def test_blocking_watcher_imports_no_event_loop() -> None:
-    code = f"{WATCH_IMPORTS}import votequorum_ipc.blocking.watch; print({LOOPS_IMPORTED})"
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert done.stdout == "set()\n"

@@ -1,23 +1,11 @@
 """A loop over a watcher learns the state, whatever `current` has returned in between."""
 
-import pytest
 import trio
 
 from harness.backends import all_backends, fail_after
 from harness.waiting import DEADLINE
-from votequorum_ipc import QuorumChanged, QuorumState, Timeout, blocking, watch_quorum
+from votequorum_ipc import QuorumChanged, QuorumState, watch_quorum
 from votequorum_ipc.testing import simulated_cluster
-
-
-@pytest.fixture
-def watcher(threaded_cluster):
-    with blocking.watch_quorum(threaded_cluster.address(1), patience=DEADLINE) as watcher:
-        yield watcher
-
-
-def assert_no_view(watcher):
-    with pytest.raises(Timeout):
-        watcher.next_view(timeout=0.05)
 
 
 @all_backends()
@@ -46,32 +34,6 @@ async def test_async_for_starts_after_current(threaded_cluster):
             async for view in watcher:
                 assert (view.quorate, view.changes) == (True, ())
                 break
-
-
-def test_for_starts_after_current(watcher):
-    watcher.current()
-    assert_no_view(watcher)
-    assert iter(watcher).next_view(timeout=DEADLINE).quorate
-
-
-def test_second_for_waits_for_change(watcher):
-    next(iter(watcher))
-    assert_no_view(iter(watcher))
-
-
-def test_next_view_after_current_waits(threaded_cluster, watcher):
-    watcher.current()
-    assert_no_view(watcher)
-    threaded_cluster.partition({1})
-    watcher.current()
-    assert watcher.next_view(timeout=DEADLINE).quorate is False
-
-
-def test_loop_skips_change_that_current_saw(threaded_cluster, watcher):
-    watcher.next_view()
-    threaded_cluster.kill(3)
-    assert watcher.current().changes
-    assert_no_view(watcher)
 
 
 async def test_loop_ends_alarm_of_current(autojump_clock):

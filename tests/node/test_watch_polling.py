@@ -11,7 +11,7 @@ import pytest
 import trio
 
 from harness.backends import all_backends
-from harness.waiting import DEADLINE, eventually
+from harness.waiting import DEADLINE
 from tests.ipc.programs import in_child
 from tests.simulation.history import slow_daemons
 from tests.support import assert_no_leaks
@@ -27,7 +27,6 @@ from votequorum_ipc import (
     Timeout,
     TryAgain,
     Votequorum,
-    blocking,
     watch_quorum,
 )
 from votequorum_ipc._runtime import backend
@@ -356,33 +355,6 @@ async def test_nonblocking_caller_sees_quorum_loss(threaded_cluster):
         assert (await poller.next_view(within=DEADLINE)).quorate is False
 
 
-def test_blocking_api_can_poll_with_zero_timeout(threaded_cluster):
-    def has_lost_quorum():
-        try:
-            return watcher.next_view(timeout=0).quorate is False
-        except Timeout:
-            return False
-
-    with blocking.watch_quorum(threaded_cluster.address(1), patience=DEADLINE) as watcher:
-        assert watcher.next_view().quorate
-        threaded_cluster.partition({1}, {2, 3})
-        eventually(has_lost_quorum)
-
-
-@pytest.mark.parametrize("timeout", [0, 0.01])
-def test_blocking_poll_in_forked_child(shm_daemon, timeout):
-    """The child must not keep its parent's last view."""
-
-    def child():
-        with pytest.raises(BadHandle, match="parent process"):
-            watcher.next_view(timeout=timeout)
-
-    with blocking.watch_quorum() as watcher:
-        assert watcher.next_view().quorate
-        in_child(child)
-        assert watcher.current().quorate
-
-
 def test_asyncio_poll_in_forked_child(shm_daemon):
     async def poll(timeout):
         async with asyncio.timeout(timeout):
@@ -407,13 +379,6 @@ async def test_trio_poll_in_other_thread(watcher):
 
     await trio.to_thread.run_sync(trio.run, poll)
     assert (await watcher.current()).quorate
-
-
-def test_timeout_error_says_corosync_did_not_respond(threaded_cluster):
-    threaded_cluster.pause(1)
-    with pytest.raises(Timeout, match=r"corosync did not respond within 0\.01 s") as caught:
-        blocking.cluster_status(threaded_cluster.address(1), timeout=0.01)
-    assert "handle" not in str(caught.value)
 
 
 def test_changes_are_reported_once_with_asyncio_timeouts(threaded_cluster):

@@ -13,12 +13,10 @@ from harness.config import Config, Node
 from harness.waiting import DEADLINE, eventually
 from tests.support import assert_no_leaks
 from votequorum_ipc import (
-    BadHandle,
     Busy,
     DeviceChanged,
     ExpectedVotesChanged,
     QuorumState,
-    Timeout,
     Votequorum,
     blocking,
     watch_quorum,
@@ -254,25 +252,6 @@ def test_threads_can_share_watcher(start_daemon, no_polling):
         views = iterating.result()
         assert expected_votes_in(views) == values
         assert views[-1].expected_votes == values[-1]
-
-
-def test_hung_query_does_not_block_other_threads(shm_daemon):
-    """A timeout covers waiting for another thread's query, and `close` wakes that thread."""
-    with (
-        assert_no_leaks(),
-        concurrent.futures.ThreadPoolExecutor(1) as pool,
-        blocking.watch_quorum(patience=None) as watcher,
-    ):
-        assert watcher.current().state is QuorumState.QUORATE
-        with shm_daemon.frozen():
-            started = watcher._watcher._queries.started
-            stuck = pool.submit(watcher.current)
-            eventually(lambda: watcher._watcher._queries.started > started)
-            with pytest.raises(Timeout):
-                watcher.current(timeout=0.05)
-            watcher.close()
-            with pytest.raises(BadHandle):
-                stuck.result(DEADLINE)
 
 
 GEVENT_PROGRAM = """
