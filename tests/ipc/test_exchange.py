@@ -49,7 +49,6 @@ class ScriptedTransport:
         self.hang_ups = 0
         self.length_checks = 0
         self.notification_exchanges = 0
-        self.one_way_requests = 0
 
     @property
     def event_socket(self) -> socket.socket:
@@ -70,9 +69,6 @@ class ScriptedTransport:
         accepted = messages[: self.max_batch]
         self.sent += accepted
         return len(accepted)
-
-    def expect_no_answer(self) -> None:
-        self.one_way_requests += 1
 
     def receive(self) -> bytes | None:
         return self.responses.pop(0) if self.responses else None
@@ -247,7 +243,6 @@ def test_one_way_request_completes_when_sent() -> None:
     assert exchange.send_queued() == [b"one way", b"call"]
     assert one_way_call.ready
     assert not call.ready
-    assert exchange.transport.one_way_requests == 1
     assert exchange.woken == [one_way_call]
     exchange.receive_responses(b"1")
     assert (one_way_call.response, call.response) == (b"", b"1")

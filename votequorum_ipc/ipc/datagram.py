@@ -9,11 +9,10 @@ that have been sent but not yet received. Whenever we receive a response or an e
 atomically, using a system call. The server doesn't increment the counter until after it has sent the message,
 so the value can briefly be -1, just as it can with libqb's client.
 
-The server treats the request counter as the length of its queue. Undercounting is harmless, because the
-server still reads the remaining requests, one at a time. Overcounting would make it wait for requests that
-don't exist. So we don't increment this counter for every request. Instead, we set it to 1 when we send a
-request while no others are in flight. That is safe, because the server can't be modifying the counter at that
-point. If other requests are in flight, we leave the counter alone.
+The server treats the request counter as the length of its queue. If the count is too low, the server reads
+only one request per turn of its main loop, which makes a batch very slow on a busy server. If it is too high,
+the whole server blocks to wait for a request that doesn't exist. So, like libqb's client, we increment the
+counter for each request, but only after the kernel has accepted the request.
 
 See libqb's lib/ipc_socket.c and `protocol_specs/libqb-ipc.md`.
 """
@@ -78,9 +77,9 @@ class SocketTransport(Transport):
             self._keep_sockets_bound()
             cleanup.pop_all()
         self.files = [self._control]
+        self._increment_requests = atomic_adder(self._control, _REQUEST_SENT, 1)
         self._decrement_responses = atomic_adder(self._control, _RESPONSE_SENT, -1)
         self._decrement_events = atomic_adder(self._control, _EVENT_SENT, -1)
-        self._unanswered = 0
         # `net.core.wmem_max` may have limited the buffer to less than we asked for.
         buffer_size = self.request_socket.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF)
         self.max_request_size = min(self._max_msg_size, buffer_size - _SEND_BUFFER_RESERVE)
@@ -116,31 +115,22 @@ class SocketTransport(Transport):
         return len(messages)
 
     def _send(self, message: bytes) -> bool:
-        is_first = not self._unanswered
-        if is_first:
-            self._control.words[_REQUEST_SENT] = 1
         try:
             self.request_socket.send(message, _SEND_FLAGS)
+        except BlockingIOError:
+            return False
         except OSError as error:
-            if is_first:
-                self._control.words[_REQUEST_SENT] = 0
-            if isinstance(error, BlockingIOError):
-                return False
             if not is_system_error(error):
                 raise
             raise Library(
                 f"the daemon closed the connection ({error.strerror}): {DAEMON_GONE_HINT}"
             ) from error
-        self._unanswered += 1
+        self._increment_requests()
         return True
-
-    def expect_no_answer(self) -> None:
-        self._unanswered -= 1
 
     def receive(self) -> bytes | None:
         response = self._receive(self.request_socket)
         if response is not None:
-            self._unanswered -= 1
             self._decrement_responses()
         return response
 

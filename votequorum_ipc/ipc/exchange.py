@@ -350,7 +350,6 @@ class Exchange:
                 self._unanswered.append(call)
                 self._capacity -= call.cost
             else:
-                self._transport.expect_no_answer()
                 self._finish(call)
             # This comes last, so that fail() can find the call if we're interrupted.
             del self._unsent[call]
@@ -418,7 +417,6 @@ class Exchange:
             raise MessageError("the daemon sent a response, but no request was pending", field="response")
         call = self._unanswered[0]
         if response and call.is_skipped_by is not None and call.is_skipped_by(response):
-            self._transport.expect_no_answer()
             self._deliver(b"")
             self._deliver(response)
             return

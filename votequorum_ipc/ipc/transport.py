@@ -84,10 +84,6 @@ class Transport(Protocol):
     def send(self, messages: Sequence[bytes]) -> int:
         """Send as many of the requests as possible, and return the number sent."""
 
-    def expect_no_answer(self) -> None:
-        """Record that the server won't respond to one of the requests that we just sent."""
-        return
-
     def receive_event(self) -> bytes | None:
         """Return the next event, or None if none has arrived."""
 
