@@ -76,6 +76,23 @@ async def test_explanation_mentions_tie_breaker() -> None:
         assert "tie-breaker node" in await why(cluster, 3)
 
 
+async def test_tie_needs_an_earlier_quorum() -> None:
+    """After a power cut, the half with the lowest node id has no quorum either."""
+    async with simulated_cluster(nodes=4, auto_tie_breaker=TieBreaker.LOWEST) as cluster:
+        cluster.kill(1, 2, 3, 4)
+        cluster.up(1, 2)
+        assert "an earlier quorum" in await why(cluster)
+
+
+async def test_wait_for_all_overrides_tie_breaker() -> None:
+    async with simulated_cluster(nodes=4, auto_tie_breaker=(1,), wait_for_all=True) as cluster:
+        cluster.kill(1, 2, 3, 4)
+        cluster.up(1, 2)
+        reason = await why(cluster)
+        assert reason.startswith("wait_for_all")
+        assert "tie" not in reason
+
+
 @pytest.mark.parametrize(
     ("votes", "passed", "state"),
     [(None, 0, "does not run"), (False, 0, "votes no"), (True, 60, "does not answer")],

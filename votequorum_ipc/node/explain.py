@@ -57,8 +57,9 @@ def _reasons(status: ClusterStatus, info: NodeInfo) -> Iterator[str]:
         yield f"wait_for_all: {votes_present}, and all must be present at the same time to gain quorum"
     elif present < needed:
         yield f"{votes_present}; {needed} {_is_or_are(needed)} needed"
-    if InfoFlags.AUTO_TIE_BREAKER in info.flags and 2 * present == expected:
-        yield "this partition does not contain the tie-breaker node"
+    if InfoFlags.AUTO_TIE_BREAKER in info.flags and 2 * present == expected and not waits_for_all:
+        # getinfo doesn't say which condition fails.
+        yield "winning the tie takes the tie-breaker node and, with 'lowest' or 'highest', an earlier quorum"
     missing = [node.node_id for node in status.missing]
     if missing:
         yield f"{names_label(missing, status.names)} {_is_or_are(len(missing))} missing"
