@@ -84,3 +84,31 @@ def test_duplicate_node_name_warns_once() -> None:
     )
     [warning] = parse_corosync_conf(text).warnings
     assert warning.startswith("2 nodes have the name db")
+
+
+@pytest.mark.parametrize(
+    ("before", "added", "hint"),
+    [
+        (NODE, "votes: 2", "did you mean quorum_votes?"),
+        (BEGINNING, "cipher: aes256", "did you mean crypto_cipher?"),
+        (BEGINNING, "model: nss", "did you mean crypto_model or knet_compression_model?"),
+        (BEGINNING, "interface {\ntransport: udpu\n}", "transport belongs in the totem section"),
+        ("quorum {\n", "timeout: 5000", "timeout belongs in the quorum.device section"),
+        (BEGINNING, "two_node: 1", "two_node belongs in the quorum section"),
+    ],
+    ids=["votes", "cipher", "two candidates", "outer section", "inner section", "other section"],
+)
+def test_hint_for_ignored_key(before: str, added: str, hint: str) -> None:
+    [warning] = messages_for(conf(3).replace(before, f"{before}{added}\n"))
+    assert warning.endswith(f"has no effect: {hint}")
+
+
+def test_quorum_votes_beside_node_list() -> None:
+    [warning] = messages_for(conf(3, "votes: 2"))
+    assert warning.startswith("quorum.votes has no effect")
+    assert "quorum_votes" in warning
+
+
+def test_quorum_votes_without_node_list() -> None:
+    quorum = "quorum {\nprovider: corosync_votequorum\nexpected_votes: 3\nvotes: 2\n}\n"
+    assert not any("quorum_votes" in message for message in messages_for(f"{BEGINNING}}}\n{quorum}"))

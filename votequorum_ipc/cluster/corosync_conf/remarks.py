@@ -116,6 +116,8 @@ def quorum_warnings(entries: FileKeys, cluster: ClusterConfig) -> Iterator[str]:
             f"{TIE_BREAKER_NODE} must be lowest, highest or a list of node ids, got "
             f"{get_string(entries, TIE_BREAKER_NODE)!r}; votequorum disables auto_tie_breaker"
         )
+    if cluster.nodes and "quorum.votes" in entries:
+        yield "quorum.votes has no effect beside a node list; to give a node more votes, set its quorum_votes"
     if cluster.device is None and any(name.startswith("quorum.device.") for name in entries):
         yield "quorum.device has no model: votequorum ignores the whole section"
 
@@ -236,10 +238,19 @@ def _unknown_key_hint(setting: Setting) -> str:
     similar = get_close_matches(setting.key.lower(), candidates, n=1, cutoff=_SIMILARITY_CUTOFF)
     if similar:
         return f"did you mean {similar[0]}?"
-    for other_section in KNOWN_KEYS:
-        if is_known(other_section, setting.key):
-            return f"{setting.key} belongs in the {other_section} section"
+    prefixed = [name for name in candidates if name.endswith(f"_{setting.key}")]
+    sections = [name for name in KNOWN_KEYS if is_known(name, setting.key)]
+    # A key that is only nested at the wrong depth, such as `transport` in `interface`, needs no prefix.
+    if prefixed and not any(_are_nested(setting.section, name) for name in sections):
+        return f"did you mean {' or '.join(prefixed)}?"
+    if sections:
+        return f"{setting.key} belongs in the {sections[0]} section"
     return ""
+
+
+def _are_nested(first: str, second: str) -> bool:
+    """Return whether one of two sections is inside the other."""
+    return first.startswith(f"{second}.") or second.startswith(f"{first}.")
 
 
 def host_dependencies(parsed: ParsedFile, nodes: Sequence[ListedNode]) -> Iterator[Requirement]:
