@@ -75,7 +75,8 @@ class FakeDaemon:
 
     def perform(self, steps):
         self.attacker = "connected"
-        self.triggers += steps.count(TRIGGER)
+        if TRIGGER in steps:  # A harmless client in another thread must not overwrite the count.
+            self.triggers += steps.count(TRIGGER)
 
     def close(self):
         self.is_stopped = not self.alive

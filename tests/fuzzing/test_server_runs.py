@@ -25,6 +25,7 @@ from votequorum_ipc.fuzzing import (
     attack,
     calling,
     check_server,
+    leaks,
     reduction,
     runs,
     server_runs,
@@ -317,6 +318,57 @@ def test_server_that_is_never_ready_fails(server, variable):
 def test_refusal_caused_by_attack_fails(server, monkeypatch):
     monkeypatch.setattr(server_runs, "_EXIT_TIMEOUT", 0)
     assert "was not served (refused" in report_of(server("one-client"))
+
+
+@pytest.mark.parametrize("bug", ["beside-attacker", "after-attacker"])
+def test_refusal_at_either_probe_fails(server, monkeypatch, bug):
+    """The server only refuses clients while the attacker is connected, or only once it has left."""
+    monkeypatch.setattr(server_runs, "_EXIT_TIMEOUT", 0)
+    check_server(server(bug), ADDRESS, HARMLESS)
+    assert "was not served (refused" in report_of(server(bug))
+
+
+@pytest.fixture
+def short_leak_timeout(monkeypatch):
+    def find_leak(pid, before, repeat, timeout):
+        return leaks.find_leak(pid, before, repeat, 0.1)
+
+    monkeypatch.setattr(server_runs, "find_leak", find_leak)
+
+
+@pytest.mark.usefixtures("short_leak_timeout")
+@pytest.mark.parametrize(
+    ("bug", "resource"),
+    [("mapping-leak", "shared memory mapping"), ("directory-leak", "directory in /dev/shm")],
+)
+def test_shared_memory_leak_fails(server, bug, resource):
+    with pytest.raises(ProgramFailed, match=f"leaks with each attack: .*{resource}"):
+        check_server(server(bug), ADDRESS, HOSTILE, check_leaks=True)
+
+
+@pytest.mark.usefixtures("short_leak_timeout")
+def test_leak_after_deferral_is_confirmed(server):
+    """A new server leaks too when it gets the steps only once, so the report doesn't blame the repeat."""
+    report = report_of(["env", "DEFERRALS=1", *server("mapping-leak")], check_leaks=True)
+    assert "leaks with each attack" in report
+    assert NEEDS_REPEAT not in report
+
+
+def test_file_opened_once_is_no_leak(server):
+    check_server(["env", "LOG=1", *server()], ADDRESS, HARMLESS, check_leaks=True)
+
+
+@pytest.mark.parametrize(
+    ("output", "expected"),
+    [
+        ('Traceback (most recent call last):\n  File "a.py", line 1, in <module>', "an uncaught exception"),
+        ("==1== Invalid write of size 1\n==1==    at 0x1: main", "an error that valgrind reported"),
+    ],
+    ids=["traceback", "valgrind"],
+)
+def test_status_1_with_report_fails(server, output, expected):
+    command = ["sh", "-c", 'echo "$0"; exec "$@"', output, *server("status-1")]
+    assert f"{expected} at shutdown" in report_of(command)
 
 
 def test_busy_custom_probe_delays_one_case(server, monkeypatch):

@@ -24,6 +24,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/signalfd.h>
 #include <time.h>
 #include <unistd.h>
@@ -43,6 +44,8 @@ static volatile int counter, size = 8, large = 0x7fffffff;
 static char *volatile cache;
 static int was_triggered, has_served, refusals, deferrals, clients, queued, has_lost_client;
 static long ready_at;
+static qb_ipcs_connection_t *attacker;
+static int has_lost_attacker;
 
 static int setting(const char *name, int fallback) {
     return getenv(name) ? atoi(getenv(name)) : fallback;
@@ -98,6 +101,12 @@ static void run_child(void) {
     _exit(0);
 }
 
+static void leak_directory(void) {
+    char path[64];
+    snprintf(path, sizeof path, "/dev/shm/qb-%d-0-XXXXXX", getpid());
+    mkdtemp(path);
+}
+
 static void trigger(void) {
     was_triggered = 1;
     if (IS(worker, "thread")) sem_post(&thread_jobs);
@@ -112,12 +121,18 @@ static void trigger(void) {
     if (IS(bug, "memory-leak"))
         for (int i = 0; i < 9; i++) cache = malloc(size);
     if (IS(bug, "file-leak")) open("/dev/null", O_RDONLY);
+    if (IS(bug, "mapping-leak"))
+        for (int i = 0; i < 20; i++) mmap(NULL, 1, PROT_READ, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    if (IS(bug, "directory-leak"))
+        for (int i = 0; i < 5; i++) leak_directory();
     if (IS(bug, "crash") || (IS(bug, "first-request") && !has_served)) abort();
     while (IS(bug, "hang")) pause();
 }
 
 static int32_t admit(qb_ipcs_connection_t *client, uid_t uid, gid_t gid) {
     if (IS(bug, "one-client") && clients) return -EAGAIN;
+    if (IS(bug, "after-attacker") && has_lost_attacker) return -EACCES;
+    if (IS(bug, "beside-attacker") && attacker && !has_lost_attacker) return -EACCES;
     return refusals++ < setting("REFUSALS", 0) ? -EAGAIN : 0;
 }
 
@@ -128,6 +143,7 @@ static void opened(qb_ipcs_connection_t *client) {
 static int32_t closed(qb_ipcs_connection_t *client) {
     clients--;
     has_lost_client = 1;
+    if (client == attacker) has_lost_attacker = 1;
     return 0;
 }
 
@@ -148,6 +164,7 @@ static int finish_warm_up(void) {
 static int32_t serve(qb_ipcs_connection_t *client, void *data, size_t length) {
     int32_t id, response[80] = {[2] = sizeof response, [4] = 1};
     memcpy(&id, data, sizeof id);
+    if (id == SETEXPECTED) attacker = client;
     response[0] = id == GETINFO;
     if (id != GETINFO) response[2] = sizeof(struct qb_ipc_response_header);
     if (deferrals++ < setting("DEFERRALS", 0)) response[4] = setting("DEFERRAL", 6);
