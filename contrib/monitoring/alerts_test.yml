@@ -155,7 +155,7 @@ tests:
     alert_rule_test:
       - eval_time: 7m
         alertname: CorosyncLinkWithoutData
-        exp_alerts:
+        exp_alerts: &without_data
           - exp_labels: {severity: warning, job: c, instance: a, node_id: "2", node: b, link: "0"}
             exp_annotations:
               summary: link 0 from a to b carries heartbeats, but no data
@@ -178,16 +178,45 @@ tests:
     alert_rule_test:
       - eval_time: 16m
         alertname: CorosyncLinkFlapping
-        exp_alerts:
+        exp_alerts: &flapping
           - exp_labels: {severity: warning, job: c, instance: a, node_id: "2", node: b, link: "1"}
             exp_annotations: {summary: link 1 from a to b is flapping}
       - eval_time: 16m
         alertname: CorosyncTokenLost
-        exp_alerts:
+        exp_alerts: &token_lost
           - exp_labels: {severity: warning, job: c, instance: a}
             exp_annotations:
               summary: a loses the token repeatedly
               description: "There are more token losses than node failures. Packets are being lost, or corosync is not scheduled in time."
+  - name: three failures fire, but two don't
+    interval: 16s
+    input_series:
+      - {series: 'ha_cluster_corosync_link_down_total{job="c", instance="twice", node_id="2", node="b", link="1"}', values: '1x80 2x20 3x30'}
+      - {series: 'ha_cluster_corosync_token_losses_total{job="c", instance="twice", state="operational"}', values: '1x80 2x20 3x30'}
+      - {series: 'ha_cluster_corosync_link_down_total{job="c", instance="a", node_id="2", node="b", link="1"}', values: '1x80 2x10 3x10 4x30'}
+      - {series: 'ha_cluster_corosync_token_losses_total{job="c", instance="a", state="operational"}', values: '1x80 2x10 3x10 4x30'}
+    alert_rule_test:
+      - {eval_time: 30m, alertname: CorosyncLinkFlapping, exp_alerts: *flapping}
+      - {eval_time: 30m, alertname: CorosyncTokenLost, exp_alerts: *token_lost}
+  - name: three failures fire, but two don't, scraped once a minute
+    interval: 1m
+    input_series:
+      - {series: 'ha_cluster_corosync_link_down_total{job="c", instance="twice", node_id="2", node="b", link="1"}', values: '1x20 2x3 3x10'}
+      - {series: 'ha_cluster_corosync_token_losses_total{job="c", instance="twice", state="operational"}', values: '1x20 2x3 3x10'}
+      - {series: 'ha_cluster_corosync_link_down_total{job="c", instance="a", node_id="2", node="b", link="1"}', values: '1x20 2x1 3x1 4x10'}
+      - {series: 'ha_cluster_corosync_token_losses_total{job="c", instance="a", state="operational"}', values: '1x20 2x1 3x1 4x10'}
+    alert_rule_test:
+      - {eval_time: 30m30s, alertname: CorosyncLinkFlapping, exp_alerts: *flapping}
+      - {eval_time: 30m30s, alertname: CorosyncTokenLost, exp_alerts: *token_lost}
+  - name: a link whose MTU is too small, scraped once a minute
+    interval: 1m
+    input_series:
+      - {series: 'ha_cluster_corosync_link_connected{job="c", instance="a", node_id="2", node="b", link="0"}', values: '0x10'}
+      - {series: 'ha_cluster_corosync_link_pongs_received_total{job="c", instance="a", node_id="2", node="b", link="0"}', values: '0+36x10'}
+      - {series: 'ha_cluster_corosync_link_connected{job="c", instance="a", node_id="2", node="b", link="1"}', values: '1x2 0x8'}
+      - {series: 'ha_cluster_corosync_link_pongs_received_total{job="c", instance="a", node_id="2", node="b", link="1"}', values: '0+36x2 90x8'}
+    alert_rule_test:
+      - {eval_time: 6m30s, alertname: CorosyncLinkWithoutData, exp_alerts: *without_data}
   - name: one node's configuration differs; another cluster's may
     interval: 1m
     input_series:

@@ -129,9 +129,20 @@ def _selected(job: str) -> str:
     return re.sub(r"[().]", r"\\\\\g<0>", job)
 
 
+def _rate_interval(target: Any) -> str:
+    """Return `$__rate_interval`. Grafana assumes a scrape every 15 s, unless the target has an interval."""
+    scrape_interval = {None: 15, "1m": MINUTE}[target.get("interval")]
+    step = max(scrape_interval, 30)  # For six hours, in a panel of a usual width.
+    return f"{max(step + scrape_interval, 4 * scrape_interval)}s"
+
+
+def _expression(target: Any, jobs: str) -> str:
+    return target["expr"].replace("$job", jobs).replace("$__rate_interval", _rate_interval(target))
+
+
 def _query(server: Prometheus, target: Any, jobs: str) -> list[tuple[str, list[Any]]]:
     """Return the instance and the points of each series."""
-    expression = target["expr"].replace("$job", jobs).replace("$__rate_interval", "4m")
+    expression = _expression(target, jobs)
     if target.get("instant") and not target.get("range"):
         return [(each["metric"]["instance"], [each["value"]]) for each in server.query(expression, NOW)]
     series = server.query_range(expression, START, NOW, MINUTE)
@@ -193,6 +204,14 @@ def test_stale_data_leaves_gap(server: Prometheus) -> None:
             assert ends["healthy"] == NOW, panel["title"]
             assert ends["stale-textfile"] == NOW - 5 * MINUTE, panel["title"]
             assert ends["unreachable"] <= NOW - 5 * MINUTE, panel["title"]
+
+
+def test_graphs_with_default_scrape_interval(server: Prometheus) -> None:
+    """Prometheus scrapes once a minute, and a query rarely falls on the time of a scrape."""
+    for panel in GRAPHS:
+        for target in panel["targets"]:
+            series = server.query(_expression(target, _selected(JOB)), NOW - MINUTE // 2)
+            assert "healthy" in [each["metric"]["instance"] for each in series], panel["title"]
 
 
 def test_timelines_use_mapped_colors() -> None:

@@ -1,4 +1,5 @@
 # Alert rules for votequorum-ipc exporter. All nodes of a cluster must share one job label.
+# The scrape interval must be at most one minute, because a range of two minutes needs two samples.
 # Tests: promtool test rules contrib/monitoring/alerts_test.yml
 groups:
   - name: corosync quorum
@@ -150,7 +151,8 @@ groups:
           summary: "{{ $labels.instance }} receives from {{ $labels.node }} on link {{ $labels.link }}, but not vice versa"
           description: "The two ends of the link report different states."
       - alert: CorosyncLinkFlapping
-        expr: increase(ha_cluster_corosync_link_down_total[15m]) > 2
+        # increase() extrapolates, so two failures give slightly more than 2.
+        expr: increase(ha_cluster_corosync_link_down_total[15m]) >= 3
         labels: {severity: warning}
         annotations:
           summary: "link {{ $labels.link }} from {{ $labels.instance }} to {{ $labels.node }} is flapping"
@@ -161,7 +163,7 @@ groups:
             sum by (job, instance) (changes(ha_cluster_corosync_node_member[15m]))
             or sum by (job, instance) (ha_cluster_corosync_token_losses_total * 0)
           )
-          > 2
+          >= 3
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} loses the token repeatedly"
