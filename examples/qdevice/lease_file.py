@@ -2,8 +2,8 @@
 
 Example: python lease_file.py /mnt/shared/quorum
 
-The directory must be below the file system's mount point. The mount point itself also exists while nothing is
-mounted, so a node could take a lease of its own there. For NFS, see "A lease on NFS" in
+Each cluster needs its own directory, below the file system's mount point. The mount point itself also exists
+while nothing is mounted, so a node could take a lease of its own there. For NFS, see "A lease on NFS" in
 docs/operations/lease.md.
 
 Protects against: split brain, in clusters of any size, provided that the device's votes are safe (as the

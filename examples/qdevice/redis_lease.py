@@ -1,19 +1,30 @@
 """Vote for the partition that holds a lease in Redis.
 
-Example: python redis_lease.py redis.example
+Example: python redis_lease.py redis.example/my-cluster
+
+The argument is HOST[:PORT][/KEY], and the default key is "quorum". Each cluster needs its own key. Clusters
+that share one look healthy, but block each other's takeover after a crash.
+
+Redis only accepts other hosts if `bind` includes an address that they can reach, and if it has a password.
+Set `requirepass PASSWORD` on the server, and put that password in the device's environment variable
+REDIS_LEASE_PASSWORD. With systemd, use an `EnvironmentFile` that only root can read.
 
 Protects against: split brain, in clusters of any size. One node holds the lease, and the holder's partition
 gets the device's vote. If the holder stops renewing the lease, another node takes over. The same approach
 works with any store that supports compare-and-set, such as etcd, Consul or a database.
 
-Does not protect against: data loss in Redis. After a failover to a replica or a restart from an old snapshot,
-Redis may grant the lease to a second node. Run a single server outside the cluster, without automatic
-failover, and set both `appendonly yes` and `appendfsync always`. With these settings, a Redis outage is safe:
-the device stops voting on every node, so each partition is left with the votes of its own nodes. If you need
-failover, use a consensus-based store.
+Does not protect against: data loss in Redis. After a failover to a replica, a restart from an old snapshot or
+an eviction of the key, Redis may grant the lease to a second node. Run a single server outside the cluster,
+without automatic failover, and set `appendonly yes`, `appendfsync always` and `maxmemory-policy noeviction`.
+With these settings, a Redis outage is safe: the device stops voting on every node, so each partition is left
+with the votes of its own nodes. If you need failover, use a consensus-based store.
 """
 
 from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import AsyncIterator
 
 import trio
 
@@ -27,21 +38,23 @@ return 1
 """
 
 DEFAULT_PORT = 6379
+DEFAULT_KEY = "quorum"
 MAX_LINE_LENGTH = 4096
 
 
 class RedisStore:
     """A `LeaseStore` that keeps the record in a Redis hash."""
 
-    def __init__(self, host: str, port: int = DEFAULT_PORT, key: str = "quorum") -> None:
+    def __init__(
+        self, host: str, port: int = DEFAULT_PORT, key: str = DEFAULT_KEY, *, password: str | None = None
+    ) -> None:
         self._host = host
         self._port = port
         self._key = key
+        self._password = password
 
     async def read(self) -> tuple[int, bytes] | None:
-        async with await trio.open_tcp_stream(self._host, self._port) as stream:
-            await stream.send_all(encode_command("HMGET", self._key, "number", "record"))
-            reply = ReplyReader(stream)
+        async with self._request("HMGET", self._key, "number", "record") as reply:
             if await reply.read_value(b"*") != b"2":
                 raise OSError("unexpected reply from Redis: expected an array of two values")
             number = await reply.read_string()
@@ -51,10 +64,19 @@ class RedisStore:
         return int(number), record
 
     async def write(self, number: int, record: bytes) -> bool:
-        command = encode_command("EVAL", WRITE_SCRIPT, "1", self._key, str(number), record.decode())
+        async with self._request("EVAL", WRITE_SCRIPT, "1", self._key, str(number), record.decode()) as reply:
+            return await reply.read_value(b":") == b"1"
+
+    @contextlib.asynccontextmanager
+    async def _request(self, *command: str) -> AsyncIterator[ReplyReader]:
+        """Send a command on a new connection, and yield a reader for its reply."""
         async with await trio.open_tcp_stream(self._host, self._port) as stream:
-            await stream.send_all(command)
-            return await ReplyReader(stream).read_value(b":") == b"1"
+            reply = ReplyReader(stream)
+            if self._password:
+                await stream.send_all(encode_command("AUTH", self._password))
+                await reply.read_value(b"+")
+            await stream.send_all(encode_command(*command))
+            yield reply
 
 
 def encode_command(*arguments: str) -> bytes:
@@ -97,19 +119,22 @@ class ReplyReader:
 
 
 def redis_lease(server: str) -> Lease:
-    """Create a lease that is stored in Redis.
+    """Create a lease that is stored in Redis. The password, if any, comes from REDIS_LEASE_PASSWORD.
 
     Args:
-        server: The address of the Redis server, as "HOST" or "HOST:PORT".
+        server: The address of the Redis server and the cluster's key, as "HOST[:PORT][/KEY]".
 
     Raises:
         ValueError: The port is not a number.
     """
-    host, _, port = server.partition(":")
-    return Lease(RedisStore(host, int(port or DEFAULT_PORT)))
+    address, _, key = server.partition("/")
+    host, _, port = address.partition(":")
+    # Every user can read a command line, but not another user's environment.
+    password = os.environ.get("REDIS_LEASE_PASSWORD")
+    return Lease(RedisStore(host, int(port or DEFAULT_PORT), key or DEFAULT_KEY, password=password))
 
 
 if __name__ == "__main__":
     from _program import main  # _program.py is in this script's directory.
 
-    main("lease", redis_lease, "HOST[:PORT]", __doc__)
+    main("lease", redis_lease, "HOST[:PORT][/KEY]", __doc__)

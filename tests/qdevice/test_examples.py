@@ -26,8 +26,8 @@ import trio.testing
 from examples.qdevice import redis_lease
 from examples.qdevice.http_endpoint import Endpoint
 from examples.qdevice.ping_gateway import ping_gateway
-from examples.qdevice.redis_lease import RedisStore
-from harness.host import ROOT
+from examples.qdevice.redis_lease import RedisStore, encode_command
+from harness.host import ROOT, Host
 from harness.waiting import DEADLINE, eventually, eventually_async
 from votequorum_ipc import InfoFlags, RingId, Timeout
 from votequorum_ipc.blocking import Votequorum as BlockingVotequorum
@@ -38,6 +38,8 @@ from votequorum_ipc.testing import SimulatedCluster, simulated_cluster, simulate
 from .support import ALIVE, CAST, REGISTERED, require_program
 
 LeaseFactory = Callable[..., Lease]
+
+PASSWORD = "made-up"
 
 
 @pytest.fixture(autouse=True)
@@ -108,18 +110,19 @@ def witness() -> Iterator[Service]:
 
 
 @contextlib.contextmanager
-def redis_server(directory: Path, settings: list[str]) -> Iterator[int]:
+def redis_server(directory: Path, settings: list[str], address: str = "127.0.0.1") -> Iterator[int]:
     """Start a Redis server, yield its port, and then kill it."""
     require_program("redis-server", "redis-server")
-    with socket.create_server(("127.0.0.1", 0)) as probe:
+    with socket.create_server((address, 0)) as probe:
         port: int = probe.getsockname()[1]
-    options = ["--port", str(port), "--bind", "127.0.0.1", "--dir", str(directory), *settings]
+    options = ["--port", str(port), "--bind", address, "--dir", str(directory), *settings]
     with subprocess.Popen(["redis-server", *options], stdout=subprocess.DEVNULL) as server:
 
         def answers() -> bool:
-            with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port), 1) as connection:
-                connection.sendall(b"PING\r\n")
-                return connection.recv(16) == b"+PONG\r\n"
+            with contextlib.suppress(OSError), socket.create_connection((address, port), 1) as connection:
+                connection.sendall(f"AUTH {PASSWORD}\r\nPING\r\n".encode())
+                with connection.makefile("rb") as replies:
+                    return replies.readline().startswith(b"-DENIED") or replies.readline() == b"+PONG\r\n"
             return False
 
         try:
@@ -288,20 +291,77 @@ async def test_invalid_redis_reply_raises(reply: bytes) -> None:
         nursery.cancel_scope.cancel()
 
 
-@pytest.mark.extended
-async def test_lease_survives_redis_crash(tmp_path: Path) -> None:
-    """Redis has its defaults, except for the settings that the example advises."""
+def advised_settings() -> list[str]:
+    """Return the options for the settings that the Redis example advises."""
     settings = []
     for name, value in re.findall(r"`([\w-]+) (\w+)`", redis_lease.__doc__):
-        settings += [f"--{name}", value]
-    with redis_server(tmp_path, settings) as port:
-        store = RedisStore("127.0.0.1", port)
+        settings += [f"--{name}", value.replace("PASSWORD", PASSWORD)]
+    return settings
+
+
+@pytest.mark.extended
+async def test_lease_survives_redis_crash(tmp_path: Path) -> None:
+    with redis_server(tmp_path, advised_settings()) as port:
+        store = RedisStore("127.0.0.1", port, password=PASSWORD)
         assert await Lease(store)(view(1))
         record = await store.read()
-    with redis_server(tmp_path, settings) as port:
-        store = RedisStore("127.0.0.1", port)
+    with redis_server(tmp_path, advised_settings()) as port:
+        store = RedisStore("127.0.0.1", port, password=PASSWORD)
         assert await store.read() == record
         assert not await Lease(store)(view(2))
+
+
+@pytest.mark.extended
+async def test_lease_survives_full_redis(tmp_path: Path) -> None:
+    """The server is also a cache. Without the advised policy, 2,000 evictions would hit the record."""
+    cache = ["--maxmemory", "2mb", "--maxmemory-policy", "allkeys-random"]
+    settings = [*cache, *advised_settings(), "--appendfsync", "no"]
+    with redis_server(tmp_path, settings) as port:
+        store = RedisStore("127.0.0.1", port, password=PASSWORD)
+        assert await Lease(store)(view(1))
+        record = await store.read()
+        with socket.create_connection(("127.0.0.1", port)) as client, client.makefile("rb") as replies:
+            client.sendall(encode_command("AUTH", PASSWORD))
+            assert replies.readline() == b"+OK\r\n"
+            for number in range(2000):
+                client.sendall(encode_command("SET", f"cached-{number}", "x" * 20_000))
+                replies.readline()
+        assert await store.read() == record
+
+
+@pytest.mark.extended
+async def test_redis_accepts_other_hosts(host: Host, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Without a password, protected mode only accepts clients that connect from a loopback address."""
+    host.run(["ip", "address", "add", "192.0.2.1/32", "dev", "lo"], check=True)
+    with redis_server(tmp_path, ["--protected-mode", "yes"], "192.0.2.1") as port:
+        lease = redis_lease.redis_lease(f"192.0.2.1:{port}")
+        with pytest.raises(OSError, match="DENIED"):
+            await lease(view(1))
+    monkeypatch.setenv("REDIS_LEASE_PASSWORD", PASSWORD)
+    with redis_server(tmp_path, ["--protected-mode", "yes", *advised_settings()], "192.0.2.1") as port:
+        assert await redis_lease.redis_lease(f"192.0.2.1:{port}")(view(1))
+
+
+@pytest.mark.extended
+async def test_wrong_redis_password_raises(tmp_path: Path) -> None:
+    with redis_server(tmp_path, ["--requirepass", PASSWORD]) as port:
+        store = RedisStore("127.0.0.1", port, password="mistyped")
+        with pytest.raises(OSError, match="WRONGPASS") as caught:
+            await store.read()
+    assert "mistyped" not in str(caught.value)
+
+
+@pytest.mark.extended
+async def test_redis_keys_separate_clusters(redis: int) -> None:
+    assert await redis_lease.redis_lease(f"127.0.0.1:{redis}/first")(view(1))
+    assert await redis_lease.redis_lease(f"127.0.0.1:{redis}/second")(view(2))
+    assert not await redis_lease.redis_lease(f"127.0.0.1:{redis}/first")(view(2))
+
+
+@pytest.mark.extended
+async def test_default_redis_key_is_quorum(redis: int) -> None:
+    assert await redis_lease.redis_lease(f"127.0.0.1:{redis}")(view(1))
+    assert not await redis_lease.redis_lease(f"127.0.0.1:{redis}/quorum")(view(2))
 
 
 # --- split brain ---
@@ -416,6 +476,8 @@ def run_in_process(monkeypatch: pytest.MonkeyPatch, name: str, *arguments: str) 
 def test_example_unregisters_device_on_sigterm(
     name: str, witness: Service, redis: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    if name == "ping_gateway":
+        require_program("ping", "iputils-ping")
     argument = {
         "ping_gateway": "127.0.0.1",
         "http_endpoint": witness.url,

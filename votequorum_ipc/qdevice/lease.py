@@ -38,6 +38,9 @@ class LeaseStore(Protocol):
     All nodes must use the same store. It only needs to keep the most recent record, but writes must be
     durable: once the store has accepted a record, it must never revert to an older one. It must show a write
     to all nodes immediately, and must never accept writes on both sides of a partition of its own servers.
+
+    Each cluster needs its own store, such as a directory or a key. A record only names a node id, so the node
+    with that id in another cluster would keep renewing the lease of a failed holder.
     """
 
     async def read(self) -> tuple[int, bytes] | None:
@@ -112,8 +115,8 @@ class Lease:
     work if the state stays `UNKNOWN` for too long.
 
     Args:
-        store: A directory that all nodes share, or a `LeaseStore`. The directory must not be the mount point
-            of the shared file system; see `LeaseDirectory`.
+        store: A directory that all nodes share, or a `LeaseStore`. No other cluster may use it. The directory
+            must not be the mount point of the shared file system; see `LeaseDirectory`.
         silence: If the lease isn't renewed for this many seconds, another node takes it over.
     """
 

@@ -37,7 +37,8 @@ class LeaseDirectory:
     """A `LeaseStore` that keeps records in a shared directory, as files `lease.1`, `lease.2` and so on.
 
     The directory must already exist, below the file system's mount point. The mount point itself also exists
-    while nothing is mounted, so a node could take a lease of its own there.
+    while nothing is mounted, so a node could take a lease of its own there. Each cluster needs its own
+    directory.
 
     The file system must meet the requirements of `LeaseStore`, and support hard links. It must not depend on
     the quorum of this cluster, which rules out GFS2 and OCFS2. For NFS, use the mount options
