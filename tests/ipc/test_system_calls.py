@@ -43,7 +43,7 @@ async def run_sample(one: Subject, scenarios: Iterable[str], sample: int) -> lis
     outcomes, wrong = [], []
     for scenario in scenarios:
         every = cases(scenario, await one.trace(scenario))
-        for case in random.Random(len(every)).sample(every, sample):
+        for case in random.Random(scenario).sample(every, sample):
             outcomes.append(await one.run(case))
             if text := verdict(case, outcomes[-1]):
                 wrong.append(text)
