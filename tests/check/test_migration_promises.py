@@ -14,7 +14,7 @@ import re
 import pytest
 
 from tests.against_corosync.migrations import failures_within, file_of_step, mentions_device, plan_for
-from tests.against_corosync.random_files import OPTIONS, draw_edit, draw_settings
+from tests.against_corosync.random_files import OPTIONS, Settings, draw_edit, draw_settings
 from votequorum_ipc import InfoFlags, QuorumNotification
 from votequorum_ipc.cluster import Cluster, Disk
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
@@ -28,6 +28,7 @@ from votequorum_ipc.cluster.messages import (
 )
 
 ALL_OPTIONS = (*OPTIONS, "wait_for_all", "auto_tie_breaker")
+SEED = 10_000
 
 
 def config_of(file):
@@ -167,12 +168,30 @@ def broken_promises(old, new):
             yield f"from {old} to {new}: the steps don't lead to the new file"
 
 
+def one_vote_each(*nodeids, **settings):
+    return Settings(votes=dict.fromkeys(nodeids, 1), **settings)
+
+
+@pytest.mark.parametrize("option", ["expected_votes_tracking", "allow_downscale"])
+def test_added_node_obeys_expected_votes(option):
+    """The other nodes ignore `expected_votes` until they restart without tracking."""
+    old = one_vote_each(1, 2, option=option)
+    new = one_vote_each(1, 2, 3, expected_votes=4)
+    assert list(broken_promises(old, new)) == []
+
+
+def test_added_node_can_keep_old_quorum():
+    old = one_vote_each(2, 5, device="lms", option="expected_votes_tracking")
+    new = one_vote_each(1, 3, 5, device="lms", option="wait_for_all")
+    assert list(broken_promises(old, new)) == []
+
+
 @pytest.mark.parametrize(
-    "count", [pytest.param(200, marks=pytest.mark.slow), pytest.param(3000, marks=pytest.mark.thorough)]
+    "count", [pytest.param(200, marks=pytest.mark.slow), pytest.param(10_000, marks=pytest.mark.thorough)]
 )
 @pytest.mark.timeout(1800)
 def test_promises_hold_in_the_model(count):
-    rng = random.Random(count)
+    rng = random.Random(SEED)
     old = draw_settings(rng, ALL_OPTIONS)
     for _ in range(count):
         new = draw_edit(rng, old, ALL_OPTIONS)

@@ -171,7 +171,7 @@ class _Planner:
         self._has_started_node = False
         """Whether a node has started, and so uses the new file's startup options."""
         self._overshoot = 0
-        """The highest expected votes that the nodes may have stored during a reload, or 0."""
+        """The highest expected votes that a reload may have left on some nodes despite tracking, or 0."""
         self._votes_can_dip = False
         self._device_votes_can_dip = False
         self._votes_can_overshoot = False
@@ -452,6 +452,9 @@ class _Planner:
             self._votes_can_overshoot = True
             if self._tracked:
                 self._overshoot = max(self._overshoot, reload.peak_votes())
+        if self._tracked and self._has_started_node and not _tracks(self._new):
+            # Tracking overrides expected_votes, but a node that has started without tracking obeys it.
+            self._overshoot = max(self._overshoot, self._current.expected_votes or 0)
         self._loaded = self._current
         where = "on a running node"
         if second_reload:
@@ -497,13 +500,18 @@ class _Planner:
             self._change_votes_before_device()
         if has_changes and not self._has_new_file:
             self._add_reload("all nodes", device_runs=not starts_device)
+        has_added_node = self._has_started_node
         if restart_keys:
             self._rolling_restart(restart_keys)
         needs_reload = starts_device and not self._has_new_file
         if self._expects_too_many_votes() and not _tracks(self._new) and not self._keeps_old_quorum():
             # The restarted nodes no longer read the stored value, but they have adopted it from their peers.
+            if has_added_node and self._steps[-1].is_quorate:
+                # They can also get an added node's lower value, with the old quorum. A reload keeps that.
+                self._overshoot = self._stored_votes()
+            else:
+                self._overshoot = 0
             self._tracked = 0
-            self._overshoot = 0
             needs_reload = True
         if needs_reload:
             self._add_reload("all nodes", device_runs=not starts_device)
