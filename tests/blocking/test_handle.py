@@ -86,6 +86,12 @@ def test_events_method_yields_notifications(vq: Votequorum) -> None:
             break
 
 
+def test_handle_is_iterable(module_pair):
+    with Votequorum.initialize(address=module_pair.address()) as vq:
+        vq.trackstart()
+        assert isinstance(next(iter(vq)), NodelistNotification)
+
+
 def test_events_iterator_resumes_after_timeout(vq: Votequorum) -> None:
     vq.trackstart(flags=TrackFlags.CHANGES_ONLY)
     events = vq.events(timeout=0.01)
@@ -419,7 +425,36 @@ def test_close_timeout_warns_of_delivery(shm_daemon, method, size):
         assert "closed" in repr(cpg)
 
 
+def test_exit_passes_exception_on(module_pair):
+    """`Cpg` doesn't wait for its messages if the block has raised an exception."""
+    error = LookupError()
+    with (
+        contextlib.closing(Votequorum.initialize(address=module_pair.address())) as vq,
+        mock.patch.object(vq._handle, "__aexit__", mock.AsyncMock()) as async_exit,
+    ):
+        with pytest.raises(LookupError), vq:
+            raise error
+        async_exit.assert_awaited_once_with(LookupError, error, mock.ANY)
+
+
 # --- dispatching ---
+
+
+def test_dispatch_keeps_going_by_default(module_pair):
+    with Votequorum.initialize(address=module_pair.address()) as vq:
+        track(vq)
+        with pytest.raises(Timeout, match=r"dispatch .* within 0\.01 s; the handle is still usable"):
+            vq.dispatch(timeout=0.01)
+
+
+def test_runtime_error_from_callback_is_kept(module_pair):
+    def fail(_):
+        raise RuntimeError("from the callback") from LookupError()
+
+    with Votequorum.initialize(address=module_pair.address(), nodelist_notify=fail) as vq:
+        track(vq)
+        with pytest.raises(RuntimeError, match="from the callback"):
+            vq.dispatch(DispatchFlags.ONE)
 
 
 def is_readable(handle):
@@ -520,3 +555,13 @@ def test_warning_points_to_the_calling_file(simulated_corosync):
     ):
         next(vq.events(timeout=0))
     assert warned[0].filename == __file__
+
+
+def test_lost_handle_is_not_called_usable(threaded_pair):
+    with Votequorum.initialize(address=threaded_pair.address(1)) as vq:
+        threaded_pair.pause(1)
+        with (
+            mock.patch.object(type(vq._handle.connection), "has_failed", True),
+            pytest.raises(Timeout, match=r"within 0\.01 s$"),
+        ):
+            vq.getinfo(timeout=0.01)

@@ -1,9 +1,13 @@
 """Tests for the blocking `watch_quorum` and `cluster_status`."""
 
+import inspect
+import math
+import os
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import pytest
 
@@ -14,7 +18,7 @@ from tests.conftest import StartDaemon
 from tests.ipc.programs import in_child
 from tests.node.support import TOKEN_AGE
 from tests.support import assert_no_leaks
-from votequorum_ipc import BadHandle, QuorumState, Timeout, blocking
+from votequorum_ipc import BadHandle, QuorumState, Security, Timeout, blocking, watch_quorum
 from votequorum_ipc._runtime.backend import BLOCKING_RUNS
 from votequorum_ipc.testing import simulated_cluster_in_thread
 
@@ -26,8 +30,47 @@ def watcher(threaded_cluster):
 
 
 def assert_no_view(watcher):
-    with pytest.raises(Timeout):
+    with pytest.raises(Timeout, match=r"nothing has changed within 0\.05 s"):
         watcher.next_view(timeout=0.05)
+
+
+# --- arguments ---
+
+
+@pytest.mark.parametrize("timeout", [None, math.inf, DEADLINE])
+def test_status_uses_address_and_server_uids(module_pair, timeout):
+    address = module_pair.address(2)
+    assert blocking.cluster_status(address, server_uids={os.getuid()}, timeout=timeout).node_id == 2
+    for server_uids in ({os.getuid() + 1}, set()):
+        with pytest.raises(Security):
+            blocking.cluster_status(address, server_uids=server_uids, timeout=timeout)
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        {},
+        {"address": "@a-{service}", "patience": 7, "require_provider": False, "server_uids": {5}},
+        {"patience": None, "server_uids": set()},
+    ],
+    ids=["defaults", "values", "false values"],
+)
+def test_watcher_gets_every_argument(arguments):
+    signature = inspect.signature(watch_quorum)
+    with mock.patch("votequorum_ipc.blocking.watch.async_watch_quorum") as create:
+        blocking.watch_quorum(**arguments)
+    passed = signature.bind(*create.call_args.args, **create.call_args.kwargs)
+    expected = signature.bind(**arguments)
+    expected.apply_defaults()
+    assert passed == expected
+
+
+def test_with_block_closes_watcher(module_pair):
+    with blocking.watch_quorum(module_pair.address(2), patience=DEADLINE) as watcher:
+        assert watcher.current().status.node_id == 2
+    for call in (watcher.current, watcher.next_view):
+        with pytest.raises(BadHandle):
+            call(timeout=DEADLINE)
 
 
 # --- iterating ---
@@ -60,6 +103,26 @@ def test_loop_skips_change_that_current_saw(threaded_cluster, watcher):
 
 
 # --- timeouts ---
+
+
+def test_zero_timeout_is_a_limit(threaded_cluster):
+    threaded_cluster.pause(1)
+    with pytest.raises(Timeout, match="within 0 s"):
+        blocking.cluster_status(threaded_cluster.address(1), timeout=0)
+
+
+@pytest.mark.parametrize(("timeout", "effective"), [(0, 0.05), (0.049, 0.05), (0.051, 0.051)])
+def test_current_waits_at_least_50_ms(threaded_cluster, watcher, timeout, effective):
+    threaded_cluster.pause(1)
+    with pytest.raises(Timeout, match=f"did not respond within {effective} s; it is hung"):
+        watcher.current(timeout=timeout)
+
+
+def test_expired_call_returns_saved_view(watcher, monkeypatch):
+    """A query that completes after the timeout has left this view."""
+    view = watcher.next_view()
+    monkeypatch.setattr(watcher._watcher, "_take_saved_view", mock.AsyncMock(return_value=view))
+    assert watcher.next_view(timeout=0) is view
 
 
 def test_calls_recover_from_a_timeout(start_daemon: StartDaemon) -> None:
@@ -122,6 +185,15 @@ def test_watcher_blames_pending_decision(undecided_address: str) -> None:
 
 
 # --- threads and processes ---
+
+
+def test_change_is_kept_for_iterating_thread(threaded_cluster, watcher):
+    """Only the iterating thread's own calls to `current` consume a change."""
+    watcher.next_view()
+    threaded_cluster.kill(3)
+    with ThreadPoolExecutor(1) as pool:
+        assert pool.submit(watcher.current).result().changes
+    assert watcher.next_view(timeout=DEADLINE).changes
 
 
 def test_hung_query_does_not_block_other_threads(shm_daemon):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import re
+from unittest import mock
 
 import pytest
 
@@ -11,7 +12,10 @@ from tests.ipc.server_thread import IMMEDIATE, request, threaded_server
 from votequorum_ipc import CpgMessage, TrackType
 from votequorum_ipc.blocking import Cmap, Cpg, Votequorum
 from votequorum_ipc.ipc import connect
+from votequorum_ipc.ipc.debug_log import with_debug_log
 from votequorum_ipc.testing import simulated_cluster_in_process
+from votequorum_ipc.wire import cmap as cmap_wire
+from votequorum_ipc.wire import votequorum
 
 
 @pytest.mark.parametrize("level", [logging.DEBUG, logging.INFO])
@@ -68,4 +72,28 @@ async def test_body_of_unrecognized_message_is_not_logged(caplog):
         "held -> 24 bytes",
         "held <- 32 bytes",
     ]
+    assert caplog.messages[0].endswith(f"header {request(IMMEDIATE)[:16].hex(' ')}")
     assert "77" not in "".join(caplog.messages)
+
+
+SECRET = b"horse"
+
+
+@pytest.mark.parametrize(
+    ("service", "message"),
+    [
+        ("votequorum", votequorum.QDEVICE_GET_EXTRA_INFO_RESPONSE.encode(extra_info=SECRET)),
+        ("cmap", cmap_wire.GET_RESPONSE.encode(error=0, value_len=5, type=12, value=SECRET)),
+        (
+            "votequorum",
+            votequorum.QDEVICE_EXTRA_INFO_NOTIFICATION.encode(
+                error=7, context=0, nodeid=1, extra_info=SECRET
+            ),
+        ),
+    ],
+    ids=["extra info", "error code 0", "event with error code"],
+)
+def test_unusual_message_is_redacted(caplog, service, message):
+    with caplog.at_level(logging.DEBUG, "votequorum_ipc"):
+        assert with_debug_log(mock.Mock(receive=lambda: message), service).receive() == message
+    assert caplog.messages[0].endswith(" redacted")

@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from votequorum_ipc import CsError, Library, MessageError, QueueFull, TryAgain
+from votequorum_ipc import Busy, CsError, Library, MessageError, QueueFull, TryAgain
 from votequorum_ipc.ipc.exchange import Exchange, PendingCall, Undo, Waiter
 from votequorum_ipc.ipc.transport import FLOW_CONTROL_PAUSED, FLOW_CONTROL_TRY_AGAIN
 
@@ -290,6 +290,18 @@ def test_unexpected_response_closes_connection() -> None:
     assert isinstance(exchange.error, MessageError)
     assert exchange.error.field == "response"
     assert exchange.transport.hang_ups == 1
+
+
+@pytest.mark.parametrize(("responses", "expected"), [([b"own", b"probe"], b"own"), ([b"probe"], b"")])
+def test_optional_response_may_be_skipped(responses: list[bytes], expected: bytes) -> None:
+    exchange = scripted_exchange()
+    call = exchange.queue_call(b"optional")
+    call.is_skipped_by = lambda response: response == b"probe"
+    probe = exchange.queue_call(b"probe")
+    exchange.send()
+    exchange.receive_responses(*responses)
+    assert (call.ready, call.response, probe.response) == (True, expected, b"probe")
+    assert exchange.transport.one_way_requests == 2 - len(responses)
 
 
 SCRIPTS: Final = st.fixed_dictionaries(
@@ -592,6 +604,19 @@ def test_keyboard_interrupt_closes_connection() -> None:
     assert exchange.transport.hang_ups == 1
 
 
+def test_signal_handler_cannot_reenter_transport() -> None:
+    def send_from_handler() -> None:
+        with pytest.raises(Busy):
+            exchange.send()
+
+    exchange = scripted_exchange()
+    exchange.queue_call(b"a")
+    exchange.transport.exchange_notifications = send_from_handler
+    exchange.receive()
+    assert exchange.transport.sent == []
+    assert exchange.send_queued() == [b"a"]
+
+
 # --- the lengths of the shared files ---
 
 
@@ -645,3 +670,11 @@ def test_truncated_shm_file_closes_connection(truncation_error: CsError | OSErro
     assert exchange.transport.events == [b"not touched"]
     assert isinstance(call.error, MessageError if isinstance(truncation_error, MessageError) else Library)
     assert exchange.transport.hang_ups == 1
+
+
+def test_alarm_is_not_taken_for_truncation() -> None:
+    """A signal handler may raise `TimeoutError`, which is an `OSError`."""
+    exchange = scripted_exchange()
+    exchange.transport.truncation_error = TimeoutError()
+    with pytest.raises(TimeoutError):
+        exchange.receive()

@@ -274,3 +274,22 @@ def test_server_of_unknown_user_is_rejected_without_procfs(
     assert identity.is_unmapped(NOBODY)
     with pytest.raises(Security, match="an unknown user"):
         check_server(Credentials(7, NOBODY, NOBODY), WHERE, None, is_default_address=True)
+
+
+@pytest.mark.parametrize(("uid", "is_trusted"), [(0, True), (1000, True), (1, False), (1001, False)])
+def test_default_is_root_and_own_user(monkeypatch, uid, is_trusted):
+    monkeypatch.setattr(os, "geteuid", lambda: 1000)
+    with contextlib.nullcontext() if is_trusted else pytest.raises(Security):
+        check_server(Credentials(7, uid, 0), WHERE, None, is_default_address=True)
+
+
+@pytest.mark.parametrize(
+    ("uid_map", "uid", "is_unmapped"),
+    [("0 0 4294967295", 5000, False), ("0 1000 1", 5000, True), ("0 1000 1", NOBODY, False)],
+    ids=["initial namespace", "user namespace", "other uid"],
+)
+def test_only_overflow_uid_can_be_unmapped(monkeypatch, uid_map, uid, is_unmapped):
+    files = {"/proc/sys/kernel/overflowuid": "5000\n", "/proc/self/uid_map": f"  {uid_map}\n"}
+    monkeypatch.setattr(identity, "proc_text", files.get)
+    assert identity.is_unmapped(uid) == is_unmapped
+    assert identity.unknown_server() == Credentials(0, 5000, 5000)

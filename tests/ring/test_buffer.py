@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import mmap
 import os
@@ -14,12 +15,15 @@ import tempfile
 from collections import deque
 from collections.abc import Iterator
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
-from votequorum_ipc.errors import Library, MessageError
-from votequorum_ipc.ring import buffer
+from tests.support import assert_no_leaks
+from votequorum_ipc.errors import Library, MessageError, NotSupported
+from votequorum_ipc.ring import buffer, platform
 from votequorum_ipc.ring.buffer import Ring, chunk_words, ring_words
+from votequorum_ipc.ring.memory import GuardedMemory, MappedMemory
 from votequorum_ipc.wire.parts import offset_of
 from votequorum_ipc.wire.setup import CHUNK_COMMITTED, CHUNK_HEADER, RING_HEADER
 
@@ -29,11 +33,9 @@ WORDS = ring_words(MESSAGE_SIZE)
 
 
 @pytest.fixture
-def stem() -> Iterator[str]:
+def stem(directory: Path) -> str:
     """A path at which a test may create a ring."""
-    directory = tempfile.mkdtemp(prefix="qb-test-", dir="/dev/shm")
-    yield f"{directory}/ring"
-    shutil.rmtree(directory)
+    return f"{directory}/ring"
 
 
 @pytest.fixture(params=[False, True], ids=["guarded", "trusted"])
@@ -321,3 +323,140 @@ def test_failed_create_leaves_no_file(stem: str) -> None:
     with pytest.raises(Exception, match="cannot create"):
         Ring.create(stem, MESSAGE_SIZE)
     assert [path.name for path in Path(stem).parent.iterdir()] == ["ring-data"]
+
+
+def test_unterminated_data_path_is_rejected(ends, stem):
+    writer, _ = ends
+    offset = offset_of(RING_HEADER, "data_path")
+    writer.files[0].content[offset : offset + 4096] = os.fsencode(stem).ljust(4096, b"x")
+    with assert_no_leaks(), pytest.raises(MessageError, match="not NUL-terminated"):
+        Ring.open(stem, MESSAGE_SIZE)
+
+
+@pytest.mark.parametrize("make", [Ring.create, Ring.open])
+def test_unsupported_platform_is_rejected(stem, monkeypatch, make):
+    monkeypatch.setattr(platform, "MACHINE", "sparc64")
+    with pytest.raises(NotSupported):
+        make(stem, MESSAGE_SIZE)
+
+
+# --- limits ---
+
+
+def test_ring_has_space_for_largest_message():
+    """libqb adds 13 bytes before it rounds up."""
+    assert ring_words(4096 - 13, 4096) == 1024
+    assert ring_words(4096 - 12, 4096) == 2048
+
+
+@pytest.mark.parametrize(
+    ("earlier", "free_words"), [([], WORDS), ([b"abcd"], WORDS - 4)], ids=["empty", "used"]
+)
+def test_message_must_fit_free_space(ends, earlier, free_words):
+    """A message also needs two words for its header, and one that keeps the pointers apart."""
+    writer, _ = ends
+    assert writer.put(earlier) == len(earlier)
+    largest = (free_words - 3) * 4
+    assert not writer.write(bytes(largest + 1))
+    assert writer.write(bytes(largest))
+
+
+def test_batch_stops_at_first_misfit(ends):
+    """Otherwise, a short message would overtake a long one."""
+    writer, _ = ends
+    assert writer.put([b"a", bytes(WORDS * 4), b"b"]) == 1
+
+
+def test_message_above_limit_is_rejected(ends):
+    """The ring has space for more than the limit."""
+    writer, reader = ends
+    assert writer.write(bytes(MESSAGE_SIZE))
+    assert reader.read() == bytes(MESSAGE_SIZE)
+    assert writer.write(bytes(MESSAGE_SIZE + 1))
+    with pytest.raises(MessageError, match=f"exceeds the limit of {MESSAGE_SIZE} bytes"):
+        reader.read()
+
+
+def test_pointers_may_be_at_last_word(ends, stem):
+    writer, reader = ends
+    poke(stem, "write_pt", WORDS - 1)
+    poke(stem, "read_pt", WORDS - 1)
+    assert writer.write(b"message")
+    assert reader.read() == b"message"
+
+
+def test_only_unread_chunk_can_be_unpublished(ends):
+    writer, reader = ends
+    assert writer.write(b"read")
+    assert reader.read() == b"read"
+    assert not writer.unpublish()
+    assert writer.write(b"withdrawn")
+    assert writer.unpublish()
+    assert reader.read() is None
+
+
+def test_shared_words_wrap_around(ends, stem):
+    """The peer may store any reference count, and we must still be able to add to it."""
+    writer, reader = ends
+    poke(stem, "ref_count", 0xFFFFFFFF)
+    with contextlib.closing(Ring.open(stem, MESSAGE_SIZE)):
+        assert reader.ref_count == 0
+    assert reader.ref_count == 0xFFFFFFFF
+    writer.flow_control = -1
+    assert reader.flow_control == 0xFFFFFFFF
+
+
+# --- trust ---
+
+
+@pytest.mark.parametrize(
+    ("arguments", "memory"),
+    [({}, GuardedMemory), ({"trusted": False}, GuardedMemory), ({"trusted": True}, MappedMemory)],
+)
+def test_only_trusted_peer_gets_direct_access(stem, monkeypatch, arguments, memory):
+    """With a mapping or with the C library's semaphore, the peer could crash this process."""
+    trusted_semaphore = mock.Mock(wraps=buffer.trusted_semaphore)
+    monkeypatch.setattr(buffer, "trusted_semaphore", trusted_semaphore)
+    with contextlib.closing(Ring.create(stem, MESSAGE_SIZE)) as created:
+        assert [type(file) for file in created.files] == [GuardedMemory] * 2
+        assert not trusted_semaphore.called
+        with contextlib.closing(Ring.open(stem, MESSAGE_SIZE, **arguments)) as opened:
+            assert [type(file) for file in opened.files] == [memory] * 2
+            assert trusted_semaphore.called == (memory is MappedMemory)
+
+
+def test_failed_post_raises(stem, monkeypatch):
+    """`sem_post` fails if the peer has set the count to its maximum."""
+    semaphore = mock.Mock(post=lambda: -1)
+    monkeypatch.setattr(buffer, "guarded_semaphore", lambda *_: semaphore)
+    with (
+        contextlib.closing(Ring.create(stem, MESSAGE_SIZE)) as ring,
+        pytest.raises(MessageError, match="sem_post"),
+    ):
+        ring.publish(1)
+
+
+# --- closing ---
+
+
+def test_closed_ring_is_not_accessed(ends):
+    _, reader = ends
+    reader.close()
+    for call in (reader.read, reader.unpublish, lambda: reader.publish(1)):
+        with pytest.raises(ValueError, match="the ring is closed"):
+            call()
+
+
+def test_close_can_keep_reference_count(ends):
+    writer, reader = ends
+    reader.close(count_out=False)
+    assert writer.ref_count == 2
+
+
+@pytest.mark.parametrize("part", ["header", "data"])
+def test_close_does_not_write_to_truncated_ring(ends, stem, part):
+    _, reader = ends
+    os.truncate(f"{stem}-{part}", 0)
+    before = Path(f"{stem}-header").read_bytes()
+    reader.close()
+    assert Path(f"{stem}-header").read_bytes() == before

@@ -3,38 +3,120 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import mmap
 import os
-import secrets
-import shutil
 import socket
+import stat
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 
 from tests.cli.command import ENVIRONMENT
 from tests.ipc.descriptors import limit_free_fds
-from votequorum_ipc import CsError, MessageError, TryAgain, Votequorum
+from tests.support import assert_no_leaks
+from votequorum_ipc import CsError, Library, MessageError, TryAgain
 from votequorum_ipc.daemon.shm import ServerShm
 from votequorum_ipc.ring.buffer import Ring
-from votequorum_ipc.ring.files import open_shared_file, remove_shared, remove_shared_file
+from votequorum_ipc.ring.files import (
+    checked_path,
+    create_shared_file,
+    open_shared_file,
+    remove_shared,
+    remove_shared_file,
+)
 from votequorum_ipc.ring.memory import map_shared
 from votequorum_ipc.ring.sockets import Credentials
-from votequorum_ipc.testing import simulated_cluster
 
 MAX_MSG_SIZE = 8192
 
 
-@pytest.fixture
-def directory() -> Iterator[Path]:
-    path = Path(f"/dev/shm/qb-test-{secrets.token_hex(8)}")
-    path.mkdir()
-    yield path
-    shutil.rmtree(path)
+@pytest.mark.parametrize(
+    "path", ["/dev/shm", "/dev/shm/", "/dev/shmoo/file", "/dev/shm/a/../file", "/x/dev/shm/a"]
+)
+def test_path_must_be_plainly_under_shm(path):
+    with pytest.raises(MessageError, match=r"the field: .* is not under /dev/shm/"):
+        checked_path(path, "the field")
+
+
+def test_file_outside_shm_is_not_touched(directory, tmp_path):
+    file = tmp_path / "file"
+    file.write_bytes(bytes(8))
+    for path in (str(file), f"{directory}/../../..{file}"):
+        with pytest.raises(MessageError, match="is not under /dev/shm"), open_shared_file(path, 8):
+            pass
+        remove_shared(path)
+    assert file.exists()
+
+
+@pytest.mark.parametrize("size", [7, 9])
+def test_file_must_have_exact_size(directory, size):
+    (directory / "file").write_bytes(bytes(size))
+    with (
+        assert_no_leaks(),
+        pytest.raises(MessageError, match=f"of 8 bytes, got {size}"),
+        open_shared_file(f"{directory}/file", 8),
+    ):
+        pass
+
+
+def test_fifo_is_rejected(directory):
+    os.mkfifo(directory / "fifo")
+    with pytest.raises(MessageError, match="regular file"), open_shared_file(f"{directory}/fifo", 0):
+        pass
+
+
+def test_symlinked_file_is_not_followed(directory):
+    (directory / "file").write_bytes(bytes(8))
+    (directory / "link").symlink_to("file")
+    with pytest.raises(Library, match="cannot open"), open_shared_file(f"{directory}/link", 8):
+        pass
+
+
+def test_missing_directory_means_missing_file(directory):
+    with pytest.raises(Library, match="shared memory is gone"), open_shared_file(f"{directory}/a/file", 8):
+        pass
+
+
+def test_read_only_shm_is_explained(directory):
+    with (
+        mock.patch("os.open", side_effect=OSError(errno.EROFS, "read-only")),
+        pytest.raises(Library, match="Mount /dev/shm writable"),
+        open_shared_file(f"{directory}/file", 8),
+    ):
+        pass
+
+
+def test_new_file_is_private_and_allocated(directory):
+    """With a page missing, the first write could raise SIGBUS."""
+    umask = os.umask(0)
+    try:
+        os.close(create_shared_file(f"{directory}/file", 8192))
+    finally:
+        os.umask(umask)
+    status = (directory / "file").stat()
+    assert stat.S_IMODE(status.st_mode) == 0o600
+    assert status.st_blocks * 512 >= status.st_size == 8192
+
+
+def test_failed_allocation_leaves_no_file(directory, monkeypatch):
+    monkeypatch.setattr(os, "posix_fallocate", mock.Mock(side_effect=OSError(errno.ENOSPC, "full")))
+    with assert_no_leaks(), pytest.raises(OSError, match="full"):
+        create_shared_file(f"{directory}/file", 8)
+    assert not list(directory.iterdir())
+
+
+def test_directory_is_removed_with_last_file(directory):
+    for name in ("first", "second"):
+        (directory / name).touch()
+    remove_shared(f"{directory}/first")
+    assert [path.name for path in directory.iterdir()] == ["second"]
+    remove_shared(f"{directory}/second")
+    assert not directory.exists()
 
 
 def test_symlinked_directory_not_followed(directory: Path, tmp_path: Path) -> None:
@@ -77,23 +159,6 @@ def test_opening_shm_file_does_not_block_on_fcntl_lease(directory: Path) -> None
         with pytest.raises(TryAgain), open_shared_file(str(path), 4096):
             pass
         holder.kill()
-
-
-async def test_ring_buffers_must_share_one_directory(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Otherwise, we would read another connection's ring, and remove it along with our own."""
-    names, given = ServerShm.names, list[dict[str, str]]()
-
-    def mixed(transport: ServerShm) -> dict[str, str]:
-        given.append(names(transport))
-        return given[-1] | {"event": given[0]["event"]}
-
-    monkeypatch.setattr(ServerShm, "names", mixed)
-    async with simulated_cluster(1, transport="shm") as cluster:
-        first = await Votequorum.initialize(address=cluster.address(1))
-        with pytest.raises(MessageError, match="all rings to be in the same directory"):
-            await Votequorum.initialize(address=cluster.address(1))
-        assert (await first.getinfo()).node_id == 1
-        await first.finalize()
 
 
 def test_truncation_during_mmap_raises(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
+import errno
+import mmap
 import os
 import signal
 import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -16,7 +20,69 @@ from harness.host import ROOT
 from harness.waiting import eventually
 from tests.conftest import StartDaemon
 from tests.support import assert_no_leaks
-from votequorum_ipc import MessageError, Votequorum
+from votequorum_ipc import MessageError, NoMemory, Votequorum
+from votequorum_ipc.ring.memory import check_lengths, create_memory, open_memory
+
+
+@pytest.fixture
+def path(directory):
+    return f"{directory}/file"
+
+
+@pytest.fixture
+def memory(path):
+    """Two pages that are accessed through system calls."""
+    with contextlib.closing(create_memory(path, 8192)) as memory:
+        yield memory
+
+
+@pytest.mark.parametrize("trusted", [False, True])
+@pytest.mark.parametrize(("size", "shortest"), [(24, 1), (4096, 1), (4097, 4097), (8192, 4097)])
+def test_file_must_reach_its_last_page(path, trusted, size, shortest):
+    Path(path).write_bytes(bytes(size))
+    with contextlib.closing(open_memory(path, size, trusted=trusted)) as memory:
+        os.truncate(path, shortest)
+        check_lengths([memory])
+        os.truncate(path, shortest - 1)
+        with pytest.raises(MessageError, match=f"truncated to {shortest - 1} bytes"):
+            check_lengths([memory])
+
+
+def test_read_beyond_end_raises(memory, path):
+    os.truncate(path, 7)
+    assert (memory.words[0], memory.content[4:7]) == (0, bytes(3))
+    for key in (1, slice(4, 8)):
+        with pytest.raises(MessageError, match="truncated to 7 bytes"):
+            memory[key]
+
+
+def test_write_does_not_extend_truncated_file(memory, path):
+    os.truncate(path, 0)
+    with pytest.raises(MessageError, match="truncated"):
+        memory.content[8000:8004] = b"abcd"
+    assert memory.length() == 0
+
+
+def test_failed_write_raises_message_error(memory, monkeypatch):
+    monkeypatch.setattr(os, "pwrite", mock.Mock(side_effect=OSError(errno.ENOSPC, "full")))
+    with pytest.raises(MessageError, match="write failed: full"):
+        memory.words[0] = 1
+
+
+def test_failed_mapping_raises_cs_error(memory, path, monkeypatch):
+    monkeypatch.setattr(mmap, "mmap", mock.Mock(side_effect=OSError(errno.ENOMEM, "no memory")))
+    with pytest.raises(NoMemory, match="cannot map shared memory"):
+        open_memory(path, 8192, trusted=True)
+
+
+def test_failed_creation_leaves_nothing(path, monkeypatch):
+    monkeypatch.setattr(os, "dup", mock.Mock(side_effect=OSError(errno.EMFILE, "too many files")))
+    with assert_no_leaks(), pytest.raises(OSError, match="too many files"):
+        create_memory(path, 8)
+    assert not Path(path).exists()
+
+
+# --- with a real daemon ---
 
 SHM_FILES = [
     f"qb-{way}-votequorum-{kind}" for way in ("request", "response", "event") for kind in ("header", "data")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import struct
+from types import SimpleNamespace
 
 import pytest
 
@@ -40,4 +41,10 @@ def test_unknown_architecture_is_rejected(monkeypatch: pytest.MonkeyPatch) -> No
     set_pointer_size(monkeypatch, 8)
     monkeypatch.setattr(platform, "MACHINE", "sparc64")
     with pytest.raises(NotSupported, match="architecture sparc64; supported: x86_64, aarch64"):
+        check_platform()
+
+
+def test_other_system_is_rejected(monkeypatch):
+    monkeypatch.setattr(platform, "sys", SimpleNamespace(platform="freebsd14"))
+    with pytest.raises(NotSupported, match="freebsd14: only Linux"):
         check_platform()

@@ -134,3 +134,9 @@ def test_truncated_file_raises(memory: GuardedMemory, path: str) -> None:
     for step in (semaphore.post, semaphore.try_wait, semaphore.value, atomic_adder(memory, 0, -1)):
         with pytest.raises(MessageError, match="truncated"):
             step()
+
+
+def test_count_does_not_go_below_zero(memory):
+    semaphore = guarded_semaphore(memory, 0)
+    assert semaphore.post() == 0
+    assert [semaphore.try_wait(), semaphore.try_wait(), semaphore.value()] == [0, -1, 0]

@@ -287,3 +287,27 @@ def test_ctypes_integer_is_accepted_as_payload():
 def test_encode_accepts_string_like_objects():
     layout = votequorum.QDEVICE_REGISTER
     assert layout.encode(name=collections.UserString("disk")) == layout.encode(name="disk")
+
+
+def test_byte_array_is_padded_but_never_cut(shop):
+    layout = shop.request("key", 1, "key" / c.Bytes(4))
+    assert layout.encode(key=b"abcd")[16:] == b"abcd"
+    assert layout.encode(key=b"abc")[16:] == b"abc\0"
+    with pytest.raises(InvalidParam, match=r"key request\.key"):
+        layout.encode(key=b"abcde")
+
+
+def test_unrelated_exception_is_not_blamed_on_message(monkeypatch):
+    """A signal handler may raise an exception while a message is being converted."""
+
+    def interrupt(*_):
+        raise TimeoutError
+
+    layout = cmap.GET_RESPONSE
+    raw = layout.encode(value_len=0, type=12, value=b"")
+    monkeypatch.setattr(layout.construct, "parse_values", interrupt)
+    monkeypatch.setattr(layout.construct, "build_bytes", interrupt)
+    with pytest.raises(TimeoutError):
+        layout.decode(raw)
+    with pytest.raises(TimeoutError):
+        layout.encode(value_len=0, type=12, value=b"")
