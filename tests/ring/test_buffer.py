@@ -340,6 +340,22 @@ def test_unsupported_platform_is_rejected(stem, monkeypatch, make):
         make(stem, MESSAGE_SIZE)
 
 
+@pytest.mark.parametrize(("machine", "has_barrier"), [("x86_64", False), ("aarch64", True)])
+def test_only_x86_omits_barrier(stem, monkeypatch, machine, has_barrier):
+    monkeypatch.setattr(buffer, "MACHINE", machine)
+    with contextlib.closing(Ring.create(stem, MESSAGE_SIZE)) as ring:
+        assert (ring._barrier is not None) == has_barrier
+
+
+def test_late_failure_leaks_nothing(ends, stem, monkeypatch):
+    """Both files are open by the time that mapping the semaphore fails."""
+    monkeypatch.setattr(buffer, "guarded_semaphore", mock.Mock(side_effect=Library("cannot map")))
+    for make, path in [(Ring.open, stem), (Ring.create, f"{stem}2")]:
+        with assert_no_leaks(), pytest.raises(Library, match="cannot map"):
+            make(path, MESSAGE_SIZE)
+    assert sorted(path.name for path in Path(stem).parent.iterdir()) == ["ring-data", "ring-header"]
+
+
 # --- limits ---
 
 
@@ -359,6 +375,12 @@ def test_message_must_fit_free_space(ends, earlier, free_words):
     largest = (free_words - 3) * 4
     assert not writer.write(bytes(largest + 1))
     assert writer.write(bytes(largest))
+
+
+def test_batch_counts_padding(ends):
+    """One byte takes up a whole word, so the second message is one byte too long."""
+    writer, _ = ends
+    assert writer.put([b"a", bytes((WORDS - 7) * 4 + 1)]) == 1
 
 
 def test_batch_stops_at_first_misfit(ends):

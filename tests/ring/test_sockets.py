@@ -13,7 +13,9 @@ from votequorum_ipc.addresses import abstract
 from votequorum_ipc.ring.sockets import Credentials, datagram_socket, hang_up, receive, receive_all, send_all
 from votequorum_ipc.wire.setup import UCRED
 
-OUR_CREDENTIALS = Credentials(os.getpid(), os.getuid(), os.getgid())
+
+def our_credentials():
+    return Credentials(os.getpid(), os.getuid(), os.getgid())
 
 
 @pytest.fixture
@@ -54,14 +56,24 @@ def test_only_credentials_identify_sender(ancillary, sender):
 
 async def test_sender_of_each_chunk_is_checked(sockets):
     ours, theirs = sockets
-    chunks = [b"ab", b"cdef"]
+    chunks = [b"ab", b"cde"]
     senders = []
 
     async def send_chunk(_):
         theirs.send(chunks.pop(0))
 
     assert await receive_all(ours, 5, send_chunk, senders.append) == b"abcde"
-    assert senders == [OUR_CREDENTIALS] * 2
+    assert senders == [our_credentials()] * 2
+
+
+async def test_later_data_stays_in_socket(sockets):
+    ours, theirs = sockets
+    theirs.send(b"ab")
+
+    async def send_rest(_):
+        theirs.send(b"cdef")
+
+    assert await receive_all(ours, 5, send_rest, mock.Mock()) == b"abcde"
     assert ours.recv(10) == b"f"
 
 
@@ -79,7 +91,7 @@ async def test_disconnect_is_not_checked_as_sender(sockets):
     hang_up(theirs)
     senders = []
     assert await receive_all(ours, 5, None, senders.append) == b"ab"
-    assert senders == [OUR_CREDENTIALS]
+    assert senders == [our_credentials()]
 
 
 async def test_send_all_waits_for_space():
