@@ -29,6 +29,7 @@ from votequorum_ipc.ipc.handshake import nothing_listens, set_up
 from votequorum_ipc.ipc.opening import connect_for
 from votequorum_ipc.ring import platform
 from votequorum_ipc.ring.sockets import Credentials
+from votequorum_ipc.wire import ServiceMessages
 from votequorum_ipc.wire.setup import CONNECTION_REQUEST
 
 STRANGER = 4242
@@ -53,6 +54,11 @@ async def set_up_with(server, response):
 async def test_empty_service_name_is_rejected(unused_address):
     with pytest.raises(InvalidParam, match="service name must not be empty"):
         await connect("", address=unused_address)
+
+
+async def test_service_may_be_given_by_its_messages(service):
+    with pytest.raises(Access, match=service):
+        await connect(ServiceMessages(service))
 
 
 @pytest.mark.parametrize("size", [1, 2**32 - 1])
@@ -95,6 +101,12 @@ async def test_other_granted_size_is_rejected(server, size):
 async def test_incomplete_response_is_rejected(server, length):
     with pytest.raises(Library, match="closed the connection during the handshake"):
         await set_up_with(server, handshake_response()[:length])
+
+
+async def test_unknown_transport_raises_not_supported(server):
+    with pytest.raises(NotSupported, match="uses unknown transport 2"):
+        await server.connect(connection_type=2)
+    assert server.client_socket.fileno() == -1
 
 
 async def test_broken_socket_raises_library(server):
@@ -176,6 +188,19 @@ async def test_sender_and_listener_must_be_trusted(
         await connect(service, **arguments)
 
 
+@pytest.mark.parametrize(("sender", "listener"), [(STRANGER, 0), (0, STRANGER)])
+@pytest.mark.parametrize("is_corosync", [False, True])
+async def test_advice_depends_on_service(service, fake_sender, monkeypatch, sender, listener, is_corosync):
+    """Other servers often have a user of their own, so we don't advise stopping them."""
+    fake_sender(uid=sender)
+    monkeypatch.setattr(handshake, "credentials", lambda _: Credentials(7, listener, 0))
+    if is_corosync:
+        monkeypatch.setattr(handshake, "KNOWN_SERVICES", [service])
+    with pytest.raises(Security) as raised:
+        await connect(service)
+    assert ("and stop it" in str(raised.value)) == is_corosync
+
+
 # --- connections that belong to another one ---
 
 one_transport = pytest.mark.parametrize("transport", ["shm"])
@@ -193,8 +218,29 @@ async def test_owner_closes_its_connection(manual_server, server_thread):
     async with await manual_server.connect() as owner:
         owned = await connect_for(owner, "held", server_thread.address, {os.getuid()})
     assert "closed" in repr(owned)
+
+
+@one_transport
+async def test_closed_owner_does_not_connect(manual_server, server):
+    owner = await manual_server.connect()
+    await owner.aclose()
+    with trio.fail_after(DEADLINE), pytest.raises(BadHandle):
+        await connect_for(owner, "manual", server.client_socket, None)
+
+
+@one_transport
+async def test_owner_closed_just_after_handshake(manual_server, server_thread, monkeypatch):
+    async def connect_then_close(*args, **kwargs):
+        opened.append(await connect(*args, **kwargs))
+        await owner.aclose()
+        return opened[0]
+
+    opened = []
+    owner = await manual_server.connect()
+    monkeypatch.setattr("votequorum_ipc.ipc.opening.connect", connect_then_close)
     with pytest.raises(BadHandle):
         await connect_for(owner, "held", server_thread.address, None)
+    assert "closed" in repr(opened[0])
 
 
 @one_transport

@@ -12,7 +12,6 @@ import pytest
 import trio
 import trio.testing
 
-import votequorum_ipc
 from harness.backends import all_backends
 from harness.config import Config
 from harness.daemon import Daemon
@@ -20,7 +19,7 @@ from harness.skipping import NOBODY, require_real_root
 from harness.waiting import DEADLINE
 from tests.conftest import StartDaemon
 from tests.support import assert_no_leaks
-from votequorum_ipc import Access, Cmap, InvalidParam, Library, NotSupported, Quorum, QuorumType, Votequorum
+from votequorum_ipc import Access, Cmap, InvalidParam, Library, Quorum, QuorumType, Votequorum
 from votequorum_ipc.ipc import connect
 from votequorum_ipc.wire.setup import CONNECTION_RESPONSE
 
@@ -111,16 +110,6 @@ async def test_address_can_be_a_filesystem_path(start_daemon: StartDaemon, trans
             await handle.next_event()
         async with await Quorum.initialize(address=Path(template)) as quorum:
             assert await quorum.getquorate()
-
-
-@all_backends()
-async def test_unknown_transport_raises_not_supported(
-    daemon: Daemon, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    # Real libqb servers only use transports that we know, so we pretend not to know any.
-    monkeypatch.setattr(votequorum_ipc.ipc.opening, "TRANSPORTS", {})
-    with assert_no_leaks(), pytest.raises(NotSupported, match="uses unknown transport"):
-        await Votequorum.initialize()
 
 
 @pytest.mark.parametrize("split_at", [1, 24, -1])

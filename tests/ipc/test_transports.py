@@ -2,6 +2,7 @@
 
 import os
 import socket
+import struct
 from pathlib import Path
 from unittest import mock
 
@@ -11,6 +12,7 @@ import trio.testing
 
 from harness.waiting import DEADLINE
 from tests.ipc.manual_server import MAX_MSG_SIZE, SERVERS
+from tests.support import open_resources
 from votequorum_ipc import Library, MessageError, QueueFull, TryAgain
 from votequorum_ipc.ipc import exchange
 from votequorum_ipc.ipc.transport import FLOW_CONTROL_PAUSED
@@ -54,10 +56,13 @@ async def test_socket_names_must_be_under_shm(manual_server, tmp_path, field):
 
 
 @only_socket
-async def test_missing_server_socket_is_reported(manual_server):
+async def test_missing_server_socket_is_reported(manual_server, fake_sender):
+    fake_sender(uid=1)  # the garbage collector would release a mapping
     manual_server.event_socket.close()
+    before = open_resources()
     with pytest.raises(Library, match=r"cannot connect to .*-event-tx"):
         await manual_server.connect()
+    assert open_resources().descriptors == before.descriptors - 1  # the setup socket
 
 
 @only_shm
@@ -162,6 +167,26 @@ async def test_closed_server_socket_raises_library(manual_server, connection):
         await connection.send(b"request")
 
 
+@only_socket
+@pytest.mark.parametrize("method", ["sendmsg", "send"])
+async def test_alarm_is_not_taken_for_socket_error(manual_server, monkeypatch, method):
+    """A signal handler may raise `TimeoutError`, which is an `OSError`."""
+    original = getattr(socket.socket, method)
+
+    def interrupt_datagram(sock, *args):
+        if sock.type == socket.SOCK_DGRAM:
+            raise TimeoutError
+        return original(sock, *args)
+
+    async def connect_and_send():
+        async with await manual_server.connect() as connection:
+            await connection.send(b"request")
+
+    monkeypatch.setattr(socket.socket, method, interrupt_datagram)
+    with pytest.raises(TimeoutError):
+        await connect_and_send()
+
+
 async def test_one_way_message_may_be_refused_while_paused(manual_server, connection):
     on_refusal = mock.Mock()
     connection._observe_refusals(on_refusal)
@@ -176,17 +201,66 @@ async def test_one_way_message_may_be_refused_while_paused(manual_server, connec
 
 
 @only_shm
-async def test_oversized_follow_up_is_not_sent(manual_server, connection):
+@pytest.mark.parametrize("follow_up", [None, bytes(MAX_MSG_SIZE + 1)], ids=["none", "oversized"])
+async def test_pair_may_end_after_first_request(manual_server, connection, follow_up):
+    """Until then, no other request is sent, because it would come between the two."""
+
     async def call():
-        assert await connection.request_pair(b"first", lambda _: bytes(MAX_MSG_SIZE + 1)) == [b"response"]
+        assert await connection.request_pair(b"first", lambda _: follow_up, response_size=8) == [b"response"]
 
     with trio.fail_after(DEADLINE):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(call)
             await trio.testing.wait_all_tasks_blocked()
-            manual_server.respond(b"response")
             assert manual_server.take_requests() == [b"first"]
-    assert manual_server.take_requests() == []
+            connection.post(b"other", response_size=8)
+            assert manual_server.take_requests() == []
+            manual_server.respond(b"response")
+    connection.queued_events()
+    assert manual_server.take_requests() == [b"other"]
+
+
+# --- notification bytes ---
+
+
+@only_shm
+async def test_one_byte_is_read_for_each_event(manual_server, connection):
+    manual_server.notify(b"event")
+    manual_server.socket.send(b"surplus")
+    assert connection.queued_events() == 1
+    assert manual_server.client_socket.recv(100) == b"surplus"
+
+
+@only_shm
+async def test_unsent_byte_is_sent_later(manual_server, connection):
+    """The server blocks until it has received the byte."""
+    with mock.patch.object(socket.socket, "send", side_effect=BlockingIOError):
+        connection.post(b"request")
+    assert not connection._transport.is_idle()
+    connection.queued_events()
+    assert manual_server.socket.recv(100, socket.MSG_DONTWAIT) == b"\0"
+
+
+@only_shm
+@pytest.mark.parametrize("ring", ["response", "event"])
+async def test_unread_message_is_not_idle(manual_server, connection, ring):
+    """Otherwise, the fast path for a single call would overlook an event or a surplus response."""
+    assert connection._transport.is_idle()
+    manual_server.rings[ring].write(b"message")
+    assert not connection._transport.is_idle()
+
+
+@only_shm
+@pytest.mark.parametrize(("unread", "has_read"), [(1, True), (2, False)])
+async def test_buffer_being_freed_counts_as_read(connection, unread, has_read):
+    with mock.patch("fcntl.ioctl", return_value=struct.pack("=i", unread)):
+        assert connection._transport.server_has_read_requests() == has_read
+
+
+@only_socket
+async def test_only_setup_socket_reports_disconnect(connection):
+    connection._transport.event_socket.shutdown(socket.SHUT_RD)
+    assert not connection._lifetime._resources.consume_edges()
 
 
 # --- unread events ---
