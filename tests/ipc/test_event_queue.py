@@ -18,6 +18,18 @@ def test_returned_event_comes_first_and_counts():
     assert (events.peek(), events.size) == (b"second", size)
 
 
+def test_ready_while_not_empty():
+    events = EventQueue()
+    readiness = mock.Mock()
+    events.report_to(readiness)
+    for message in (b"first", b"second"):
+        events.append(message)
+    while events:
+        readiness.set.assert_called_with(True)
+        events.remove_oldest()
+    readiness.set.assert_called_with(False)
+
+
 def test_interrupted_removal_keeps_event():
     events = EventQueue()
     events.append(b"event")

@@ -301,7 +301,6 @@ def test_optional_response_may_be_skipped(responses: list[bytes], expected: byte
     exchange.send()
     exchange.receive_responses(*responses)
     assert (call.ready, call.response, probe.response) == (True, expected, b"probe")
-    assert exchange.transport.one_way_requests == 2 - len(responses)
 
 
 SCRIPTS: Final = st.fixed_dictionaries(

@@ -1,13 +1,18 @@
 """Each method of a connection checks that the connection is usable before it touches the transport."""
 
+import functools
+import os
+import threading
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import pytest
 import trio
+import trio.testing
 
 from harness.waiting import DEADLINE
 from votequorum_ipc import BadHandle, Library, TryAgain
-from votequorum_ipc.ipc import let_servers_end, wait_for_any
+from votequorum_ipc.ipc import let_servers_end, lingering, wait_for_any
 from votequorum_ipc.ipc.transport import FLOW_CONTROL_TRY_AGAIN
 
 REQUESTS = {
@@ -97,6 +102,13 @@ async def test_other_thread_cannot_wait(connection, function):
         run_in_other_thread(function, [connection])
 
 
+async def test_connection_is_only_shared_with_owner(connection):
+    """At exit, we leave a connection open if a remaining thread could still use it."""
+    owner = threading.get_ident()
+    assert connection._lifetime.is_shared_with({owner})
+    assert not connection._lifetime.is_shared_with({owner + 1})
+
+
 async def test_only_owner_can_close(connection):
     with pytest.raises(BadHandle, match="another thread"):
         run_in_other_thread(connection.aclose)
@@ -134,3 +146,57 @@ async def test_flow_control_refuses_request(manual_server, connection, call):
     with trio.fail_after(DEADLINE), pytest.raises(TryAgain):
         await call(connection)
     assert manual_server.take_requests() == []
+
+
+# --- waiting for the server ---
+
+
+@pytest.mark.parametrize(
+    ("is_lost", "pid_is_known", "delay"), [(True, True, 0.03), (True, False, 0), (False, True, 0)]
+)
+async def test_close_waits_briefly_for_exit(
+    manual_server, fake_sender, autojump_clock, is_lost, pid_is_known, delay
+):
+    """The server is this process, so it never exits. Several steps of closing share one delay."""
+    fake_sender(pid=os.getpid() if pid_is_known else 0)
+    async with await manual_server.connect() as connection:
+        if is_lost:
+            manual_server.socket.close()
+        start = trio.current_time()
+        await let_servers_end([connection])
+    assert trio.current_time() - start == pytest.approx(delay)
+
+
+@pytest.fixture
+async def lingering_server(manual_server, connection):
+    """A server that has read a request with a rollback. The client has closed the connection since."""
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(functools.partial(connection.request, b"request", rollback=lambda _: None))
+        await trio.testing.wait_all_tasks_blocked()
+        nursery.cancel_scope.cancel()
+    assert manual_server.take_requests() == [b"request"]
+    await connection.aclose()
+    return manual_server
+
+
+async def test_lingering_ends_when_server_hangs_up(lingering_server):
+    lingering.release_finished()
+    assert lingering_server.client_socket.fileno() != -1
+    lingering_server.socket.close()
+    lingering.release_finished()
+    assert lingering_server.client_socket.fileno() == -1
+
+
+async def test_exit_warns_once_and_gives_up(lingering_server, monkeypatch, caplog):
+    times = [0, 0.19, 0.2, 59.9, 60]
+    warnings_so_far = []
+
+    def sleep(_):
+        warnings_so_far.append(len(caplog.messages))
+        del times[0]
+
+    monkeypatch.setattr(lingering, "_lingering", dict([lingering._lingering.popitem()]))
+    monkeypatch.setattr(lingering, "time", SimpleNamespace(monotonic=lambda: times[0], sleep=sleep))
+    lingering.finish_at_exit()
+    assert warnings_so_far == [0, 0, 1, 1]
+    assert lingering_server.client_socket.fileno() == -1
