@@ -1,0 +1,216 @@
+"""`attacks` generates each kind of step and request that it promises."""
+
+import itertools
+import sys
+
+import construct as c
+import pytest
+
+from tests.strategies.kinds import missing_kinds, missing_values, shaped
+from tests.strategies.sampling import sample
+from votequorum_ipc.strategies import attacks
+from votequorum_ipc.strategies.cases import (
+    Bell,
+    Close,
+    Connect,
+    Handshake,
+    Poke,
+    PokeData,
+    Post,
+    Send,
+    Truncate,
+)
+from votequorum_ipc.strategies.combinators import without_copies
+from votequorum_ipc.wire import FuzzHints, ServiceMessages
+from votequorum_ipc.wire.fields import CharArray
+from votequorum_ipc.wire.setup import CONNECTION_REQUEST
+
+# Services with few fields are much faster to generate than corosync's.
+LAMP = ServiceMessages("lamp")
+DIM = LAMP.request("dim", 1, "level" / c.Int32un)
+
+FAN = ServiceMessages("fan")
+FAN.request("stop", 2)
+
+FILES = ServiceMessages("files")
+OPEN = FILES.request("open", 1, "name" / CharArray(64), "mode" / c.Int32un)
+FILES.response("open", 1, "handle" / c.Int32un)
+FILES.request("close", 2, "handle" / c.Int32un)
+FILES.fuzz_hints = FuzzHints(known_values={"mode": [0o644, 0o755]})
+
+MEBIBYTE = 1 << 20
+
+
+def of_type(cls, steps):
+    return [step for step in steps if isinstance(step, cls)]
+
+
+def about(text):
+    return lambda description: text in description
+
+
+def requests(layout, steps):
+    """Return the well-formed requests of one type."""
+    return [layout.decode(step.data) for step in of_type(Send, steps) if step.about.endswith(str(layout))]
+
+
+def is_handshake(data):
+    return len(data) == 24 and data[:12] == CONNECTION_REQUEST.encode(max_msg_size=0)[:12]
+
+
+def test_kinds_of_damaging_step():
+    kinds = {
+        "valid request": shaped(Send, about="lamp dim request", posts=1, bells=1, chunk_size=None),
+        "mutated request": shaped(Send, about=about("false size")),
+        "oversized request": shaped(Send, data=lambda data: len(data) > 8192),
+        "garbage": shaped(Send, about="arbitrary bytes"),
+        "no notification": shaped(Send, bells=0),
+        "no post": shaped(Send, posts=0),
+        "extra post": shaped(Send, posts=2),
+        "false chunk size": shaped(Send, chunk_size=bool),
+        "second connection": shaped(Send, connection=1),
+        "tiny buffer": shaped(Connect, max_msg_size=1),
+        "huge buffer": shaped(Connect, max_msg_size=MEBIBYTE),
+        "abandoned handshake": shaped(Handshake, stay=False),
+        "open handshake": shaped(Handshake, stay=True),
+        "valid handshake": shaped(Handshake, data=is_handshake),
+        "invalid handshake": shaped(Handshake, data=lambda data: not is_handshake(data)),
+        "notifications": shaped(Bell),
+        "posts": shaped(Post),
+        "false pointer": shaped(Poke, field="write_pt"),
+        "false counter": shaped(Poke, field="sent"),
+        "false data": shaped(PokeData),
+        "truncated header": shaped(Truncate, part="header"),
+        "truncated data": shaped(Truncate, part="data"),
+        "emptied file": shaped(Truncate, size=0),
+    }
+    kinds |= {f"damaged {way}": shaped(Poke, way=way) for way in ("request", "response", "event")}
+    assert not missing_kinds(attacks(services=LAMP), kinds, parts=iter)
+
+
+def test_kinds_of_damaging_attack():
+    kinds = {
+        "disconnect at the end": lambda steps: steps[-1] == Close(0),
+        "earlier disconnect": lambda steps: of_type(Close, steps[:-2]),
+        "no disconnect": lambda steps: len(steps) > 8 and not of_type(Close, steps),
+        "two clients": lambda steps: {step.connection for step in of_type(Connect, steps)} == {0, 1},
+    }
+    assert not missing_kinds(attacks(services=LAMP), kinds)
+
+
+def test_last_step_can_be_followed_by_close():
+    assert not missing_kinds(attacks(1, services=LAMP), {"close": lambda steps: len(steps) == 3})
+
+
+def test_no_attack_requests_huge_buffers():
+    for steps in sample(without_copies(attacks(services=FAN)), 80):
+        assert all(step.max_msg_size <= MEBIBYTE for step in of_type(Connect, steps))
+        for step in of_type(Handshake, steps):
+            assert int.from_bytes(step.data[16:20], sys.byteorder) <= MEBIBYTE
+
+
+def test_every_service_is_attacked():
+    services = ["votequorum", "quorum", "cmap", "cfg", "cpg"]
+    assert not missing_values(attacks(1), services, parts=lambda steps: [steps[0].service])
+
+
+def test_services_are_attacked_alone_and_mixed():
+    def services(steps):
+        return {step.about.split()[0] for step in of_type(Send, steps)} - {"arbitrary"}
+
+    kinds = {
+        "mixed": lambda steps: services(steps) == {"lamp", "fan"},
+        "alone": lambda steps: services(steps) == {"lamp"} and len(of_type(Send, steps)) > 20,
+    }
+    assert not missing_kinds(attacks(30, services=[LAMP, FAN], damage=False), kinds)
+
+
+def test_attacks_start_with_or_without_conversation():
+    conversation = (Connect(0, "lamp"), Send(0, b"first"), Send(0, b"second"))
+    kinds = {
+        "whole": lambda steps: steps[:3] == conversation,
+        "beginning": lambda steps: steps[:2] == conversation[:2] and conversation[2] not in steps,
+        "none": lambda steps: steps[0].connection == 1,
+    }
+    assert not missing_kinds(attacks(1, services=LAMP, conversations=[conversation]), kinds)
+
+
+# --- damage=False ---
+
+
+def test_intact_attack_only_does_what_libqb_can():
+    for steps in sample(attacks(services=LAMP, damage=False), 12):
+        sizes = {}
+        for step in steps:
+            if isinstance(step, Connect):
+                sizes[step.connection] = step.max_msg_size
+                assert step.max_msg_size >= 8192
+            elif not isinstance(step, Close):
+                assert (step.posts, step.bells, step.chunk_size) == (1, 1, None)
+                assert len(step.data) <= sizes[step.connection]
+
+
+def test_kinds_of_intact_step():
+    kinds = {
+        "mutated request": shaped(Send, about=about("false size")),
+        "resized request": shaped(Send, data=lambda data: len(data) > 1000),
+        "garbage": shaped(Send, about="arbitrary bytes"),
+        "second connection": shaped(Send, connection=1),
+        "disconnect": shaped(Close, connection=1),
+    }
+    assert not missing_kinds(attacks(services=LAMP, damage=False), kinds, parts=iter, limit=1000)
+
+
+@pytest.mark.slow
+def test_kinds_of_repetition():
+    def counts_up(steps):
+        levels = [request.level for request in requests(DIM, steps)]
+        return any(
+            levels[index : index + 5] == list(range(level, level + 5)) for index, level in enumerate(levels)
+        )
+
+    def repeats(steps):
+        return any(len(list(run)) > 8 for _, run in itertools.groupby(steps))
+
+    kinds = {
+        "dozens of requests": lambda steps: len(set(steps)) > 20,
+        "same request": repeats,
+        "different values": counts_up,
+        "many clients": lambda steps: len({step.connection for step in of_type(Connect, steps)}) > 2,
+    }
+    assert not missing_kinds(attacks(services=LAMP, damage=False), kinds, limit=2000)
+
+
+def test_kinds_of_request():
+    def opens(matches):
+        return lambda steps: any(map(matches, requests(OPEN, steps)))
+
+    def repeats_unusual_name(steps):
+        pairs = itertools.pairwise(requests(OPEN, steps))
+        return any(
+            len(old.name) > 8 and old.name == new.name and new.mode - old.mode > 1 for old, new in pairs
+        )
+
+    def cuts_name(steps):
+        return any("open request" in step.about and 24 < len(step.data) < 70 for step in of_type(Send, steps))
+
+    kinds = {
+        "plausible": opens(lambda request: request.name == "b" and request.mode < 4),
+        "known value": opens(lambda request: request.mode == 0o755),
+        "extreme name": opens(lambda request: len(request.name) == 63 and request.mode in (0o644, 0o755)),
+        "extreme number": opens(lambda request: request.name == "a" and request.mode >= 2**31),
+        "all extreme": opens(lambda request: len(request.name) > 8 and request.mode >= 2**31),
+        "inherited name": repeats_unusual_name,
+        "truncated name": cuts_name,
+        "reused handle": lambda steps: any(step.reuse == ("handle",) for step in of_type(Send, steps)),
+    }
+    assert not missing_kinds(attacks(services=FILES, damage=False), kinds, limit=1000)
+
+
+def test_most_requests_are_plausible():
+    sent = [
+        request
+        for steps in sample(attacks(services=LAMP, damage=False), 12)
+        for request in requests(DIM, steps)
+    ]
+    assert sum(request.level < 4 for request in sent) > 30
