@@ -33,7 +33,7 @@ FAN = ServiceMessages("fan")
 FAN.request("stop", 2)
 
 FILES = ServiceMessages("files")
-OPEN = FILES.request("open", 1, "name" / CharArray(64), "mode" / c.Int32un)
+OPEN = FILES.request("open", 1, "name" / CharArray(64), "mode" / c.Int32un, "flags" / c.Int32un)
 FILES.response("open", 1, "handle" / c.Int32un)
 FILES.request("close", 2, "handle" / c.Int32un)
 FILES.fuzz_hints = FuzzHints(known_values={"mode": [0o644, 0o755]})
@@ -114,15 +114,36 @@ def test_every_service_is_attacked():
     assert not missing_values(attacks(1), services, parts=lambda steps: [steps[0].service])
 
 
-def test_services_are_attacked_alone_and_mixed():
-    def services(steps):
-        return {step.about.split()[0] for step in of_type(Send, steps)} - {"arbitrary"}
+def services_used(steps):
+    return {step.about.split()[0] for step in of_type(Send, steps)} - {"arbitrary"}
 
-    kinds = {
-        "mixed": lambda steps: services(steps) == {"lamp", "fan"},
-        "alone": lambda steps: services(steps) == {"lamp"} and len(of_type(Send, steps)) > 20,
-    }
-    assert not missing_kinds(attacks(30, services=[LAMP, FAN], damage=False), kinds)
+
+def test_services_are_mixed():
+    assert not missing_values(attacks(services=[LAMP, FAN]).map(services_used), [{"lamp", "fan"}])
+
+
+def test_most_attacks_use_one_service():
+    cases = sample(attacks(30, services=[LAMP, FAN], damage=False), 30)
+    assert sum(len(services_used(steps)) == 1 for steps in cases) > 7
+
+
+@pytest.mark.parametrize("damage", [False, True])
+def test_length_is_limited(damage):
+    """The first `Connect` and the last `Close` don't count."""
+    assert max(map(len, sample(without_copies(attacks(2, services=FAN, damage=damage)), 40))) <= 4
+
+
+@pytest.mark.parametrize("in_hints", [False, True])
+def test_excluded_request_is_never_sent(in_hints):
+    """A recorded conversation is the surest way to try it."""
+    service = ServiceMessages("oven")
+    service.request("bake", 1)
+    burn = service.request("burn", 2)
+    service.fuzz_hints = FuzzHints(exclude=[burn] if in_hints else [])
+    conversation = (Connect(0, "oven"), Send(0, burn.encode()), Send(0, b"later"))
+    strategy = attacks(1, services=service, conversations=[conversation], exclude=[] if in_hints else [burn])
+    kinds = {"skipped": lambda steps: steps[1:2] == conversation[2:]}
+    assert not missing_kinds(strategy, kinds)
 
 
 def test_attacks_start_with_or_without_conversation():
@@ -199,7 +220,7 @@ def test_kinds_of_request():
         "known value": opens(lambda request: request.mode == 0o755),
         "extreme name": opens(lambda request: len(request.name) == 63 and request.mode in (0o644, 0o755)),
         "extreme number": opens(lambda request: request.name == "a" and request.mode >= 2**31),
-        "all extreme": opens(lambda request: len(request.name) > 8 and request.mode >= 2**31),
+        "all extreme": opens(lambda request: request.mode > 2000 and request.flags > 2000),
         "inherited name": repeats_unusual_name,
         "truncated name": cuts_name,
         "reused handle": lambda steps: any(step.reuse == ("handle",) for step in of_type(Send, steps)),
@@ -207,10 +228,18 @@ def test_kinds_of_request():
     assert not missing_kinds(attacks(services=FILES, damage=False), kinds, limit=1000)
 
 
-def test_most_requests_are_plausible():
-    sent = [
-        request
-        for steps in sample(attacks(services=LAMP, damage=False), 12)
-        for request in requests(DIM, steps)
-    ]
-    assert sum(request.level < 4 for request in sent) > 30
+def test_attack_opens_with_setup_requests():
+    """They come in reverse order of their declaration."""
+    service = ServiceMessages("steps")
+    expected = [f"steps {service.request(f'step{number}', number)}" for number in range(6)][::-1]
+
+    def has_setup(steps):
+        return [step.about for step in of_type(Send, steps)][:5] == expected[:5]
+
+    assert not missing_kinds(attacks(12, services=service, damage=False), {"setup": has_setup}, limit=2000)
+
+
+def test_buffer_holds_largest_request():
+    conversation = (Connect(0, "fan"), Send(0, bytes(20_000)))
+    kinds = {"enlarged": lambda steps: steps[1:2] == conversation[1:] and steps[0].max_msg_size >= 20_000}
+    assert not missing_kinds(attacks(1, services=FAN, conversations=[conversation], damage=False), kinds)

@@ -99,9 +99,7 @@ def starts_with(*expected):
 
 def test_kinds_of_schedule():
     def ends_partitioned(schedule):
-        return (
-            len(schedule) < 20 and names(schedule).count("partition") == 1 and "heal" not in names(schedule)
-        )
+        return len(schedule) < 6 and names(schedule).count("partition") == 1 and "heal" not in names(schedule)
 
     def replaces_partition(schedule):
         changes = [name for name in names(schedule) if name in ("partition", "heal")]
@@ -114,11 +112,14 @@ def test_kinds_of_schedule():
         "restart during a fault": starts_with("partition", "kill", "up"),
         "replaced partition": replaces_partition,
         "active at the end": ends_partitioned,
-        "full length": lambda schedule: len(schedule) == 20,
         "highest node isolated": lambda schedule: Happening("partition", ((3,),)) in schedule[:1],
         "two nodes isolated": lambda schedule: Happening("partition", ((1, 2),)) in schedule[:1],
     }
-    assert not missing_kinds(happenings(THREE), kinds)
+    assert not missing_kinds(happenings(THREE, 6), kinds, limit=10_000)
+
+
+def test_schedule_reaches_default_length():
+    assert not missing_values(happenings(THREE).map(len), [20])
 
 
 def durations(schedule):

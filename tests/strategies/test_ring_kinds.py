@@ -130,6 +130,12 @@ def changed_offsets(data):
     return [offset for offset, byte in enumerate(data) if byte != ORIGINAL[offset]]
 
 
+def has_one_random_byte(data):
+    """A boundary value such as 8192 can change a single byte too."""
+    offsets = changed_offsets(data)
+    return len(offsets) == 1 and offsets[0] % 4 == 1 and data[offsets[0]] > 0x20
+
+
 MESSAGE_VARIANTS = {
     "empty": lambda data: not data,
     "truncated": lambda data: 64 < len(data) < len(ORIGINAL) and size_field(data) == len(data),
@@ -137,7 +143,7 @@ MESSAGE_VARIANTS = {
     "resized with old size": lambda data: len(data) > len(ORIGINAL) == size_field(data),
     "boundary value": lambda data: struct.pack("=I", 0x7FFFFFFF) in data,
     "late word": lambda data: len(changed_offsets(data)) == 4 and changed_offsets(data)[0] > 64,
-    "single byte": lambda data: len(changed_offsets(data)) == 1 and changed_offsets(data)[0] % 4 == 1,
+    "single byte": has_one_random_byte,
 }
 
 

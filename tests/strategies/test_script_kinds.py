@@ -226,3 +226,41 @@ def test_trusting_libraries_get_well_formed_messages():
         assert all(isinstance(action, Act) for action in script.actions)
         assert all(isinstance(key, str) for change in changes(script) for key in change)
         assert "partial_deliver" not in repr(script)
+
+
+def all_changes(scripts):
+    for script in scripts:
+        yield from changes(script)
+        yield from (fault.effect.changes for fault in script.faults if isinstance(fault.effect, Emit))
+
+
+def test_cpg_lists_fit_the_arrays_of_libcpg():
+    names = ["membership response", "confchg_callback event"]
+    scripts = sample(server_scripts("shm", services="cpg", messages=names, damage=False), 20)
+    for change in all_changes(scripts):
+        assert change.get("member_count", 0) <= 128
+        assert all(len(change.get(name, ())) <= 128 for name in ("left_list", "joined_list"))
+
+
+def test_context_is_never_changed():
+    """It may be a pointer of the client's."""
+    names = ["status response", "expectedvotes_notification event"]
+    scripts = sample(server_scripts("shm", services="votequorum", messages=names, damage=False), 20)
+    changed = {name for change in all_changes(scripts) for name in change}
+    assert "expected_votes" in changed
+    assert "context" not in changed
+
+
+@pytest.mark.parametrize("message", [QUORATE, QUORATE.message], ids=["recorded", "named"])
+def test_faults_follow_selected_response(message):
+    scripts = sample(server_scripts("shm", messages=[message], damage=False), 20)
+    triggers = {fault.message for script in scripts for fault in script.faults}
+    assert {name for name in triggers if name.endswith("response")} - {HANDSHAKE} == {QUORATE.message}
+
+
+def test_socket_responses_stay_short():
+    """libqb would write a long response past the end of the client's buffer."""
+    service = ServiceMessages("blob")
+    service.response("get", 1, "data" / c.GreedyBytes)
+    scripts = sample(server_scripts("socket", services=service, damage=False), 20)
+    assert max(len(change.get("data", b"")) for change in all_changes(scripts)) <= 40

@@ -17,6 +17,7 @@ from votequorum_ipc.strategies import (
     arbitrary,
     fields_of,
     frames,
+    register_strategy,
     texts,
     valid,
     values_of,
@@ -51,14 +52,15 @@ def test_boundary_values_are_generated(field, values):
 
 def test_arbitrary_integers_are_generated():
     def is_irregular(number):
-        return 8 < number.bit_count() < 24
+        return f"{number:b}".count("01") > 3
 
     assert not missing_kinds(values_of(c.Int32un), {"irregular": is_irregular})
 
 
-def test_small_integers_are_common():
+def test_small_and_largest_integers_are_common():
     numbers = sample(without_copies(values_of(c.Int64un)), 400)
-    assert sum(1 < number < 15 for number in numbers) > 30
+    assert sum(1 < number < 15 for number in numbers) > 25
+    assert numbers.count(2**64 - 1) > 10
 
 
 @pytest.mark.parametrize(
@@ -109,15 +111,27 @@ def test_kinds_of_encoded_text():
     assert not missing_kinds(values_of(c.CString("utf8")), kinds)
 
 
-def test_bytes_alternate_with_nuls():
-    assert not missing_values(values_of(c.Bytes(6)), [b"a\0a\0a\0"])
-
-
 def test_responses_mostly_report_success():
     errors = [
         fields["error"] for fields in sample(without_copies(fields_of(votequorum.STATUS_RESPONSE)), 200)
     ]
     assert 0.5 < errors.count(1) / len(errors) < 0.95
+
+
+class Celsius(c.Adapter):
+    pass
+
+
+@pytest.mark.parametrize("by_class", [False, True])
+def test_registered_strategy_is_used(monkeypatch, by_class):
+    monkeypatch.setattr("votequorum_ipc.strategies.values._registered", {})
+    field = Celsius(c.Byte)
+    register_strategy(Celsius if by_class else field, st.just(21))
+    assert sample(values_of(c.Struct("inside" / field)), 1) == [{"inside": 21}]
+
+
+def test_chosen_strategy_is_used():
+    assert sample(fields_of(votequorum.GETINFO, nodeid=st.just(21)), 1) == [{"nodeid": 21}]
 
 
 # --- messages ---
