@@ -1,9 +1,16 @@
-"""`check_client` fails for each problem that it promises to notice. The clients are shell commands."""
+"""`check_client` fails for each problem that it promises to notice."""
+
+import math
+import sys
 
 import pytest
 
-from votequorum_ipc.fuzzing import ProgramFailed, check_client
+from harness.waiting import DEADLINE, eventually
+from votequorum_ipc.fuzzing import ProgramFailed, check_client, checks, pauses
 from votequorum_ipc.strategies import ServerScript
+from votequorum_ipc.wire.setup import CONNECTION_REQUEST
+
+HEALTHY = ServerScript(healthy=True)
 
 
 def check(shell, address, **options):
@@ -31,3 +38,43 @@ def test_unlisted_status_fails(unused_address, status, options):
 def test_report_fails_despite_status_0(unused_address, descriptor, line, tool):
     with pytest.raises(ProgramFailed, match=f"had an error that {tool}Sanitizer reported"):
         check(f"echo '{line}' >&{descriptor}", unused_address)
+
+
+WAITS_FOR_DISCONNECT = """
+import pathlib, socket, sys
+sock = socket.socket(socket.AF_UNIX)
+sock.connect(sys.argv[1].format(service="quorum").replace("@", "\\0").ljust(108, "\\0"))
+sock.send(bytes.fromhex(sys.argv[2]))
+sock.recv(1)
+pathlib.Path(sys.argv[3]).touch()
+while sock.recv(65536):
+    pass
+"""
+
+
+@pytest.fixture
+def waiting_client(unused_address, tmp_path, monkeypatch):
+    """The command of a client that waits until it is disconnected. Its timeout expires once it waits."""
+    marker = tmp_path / "connected"
+    wait_for_exit = checks.wait_for_exit
+
+    def expire_once(process, timeout):
+        eventually(marker.exists)
+        monkeypatch.setattr(checks, "wait_for_exit", wait_for_exit)
+
+    monkeypatch.setattr(checks, "wait_for_exit", expire_once)
+    monkeypatch.setattr(checks, "IDLE_TIMEOUT", 0)
+    monkeypatch.setattr(pauses, "_patience", {})
+    handshake = CONNECTION_REQUEST.encode(max_msg_size=8192).hex()
+    return [sys.executable, "-IS", "-c", WAITS_FOR_DISCONNECT, unused_address, handshake, marker]
+
+
+def test_healthy_run_disconnects_waiting_client(waiting_client, unused_address):
+    with pytest.warns(RuntimeWarning, match="received no response"):
+        run = check_client(waiting_client, HEALTHY, address=unused_address, timeout=DEADLINE)
+    assert run.returncode == 0
+
+
+def test_waiting_client_fails_without_disconnect(waiting_client, unused_address):
+    with pytest.raises(ProgramFailed, match="did not exit within"):
+        check_client(waiting_client, HEALTHY, address=unused_address, idle_timeout=math.inf)

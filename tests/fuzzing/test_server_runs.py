@@ -371,6 +371,18 @@ def test_status_1_with_report_fails(server, output, expected):
     assert f"{expected} at shutdown" in report_of(command)
 
 
+@pytest.mark.parametrize(
+    ("ending", "grace", "expected"),
+    [("kill -KILL $$", 0, "was killed by SIGKILL"), ("exit 3", 0.01, "exited with status 3")],
+)
+def test_exit_after_last_probe_fails(tmp_path, ending, grace, expected):
+    command = ["sh", "-c", ending]
+    with subprocess.Popen(command) as process, (tmp_path / "output").open("w+b") as output:
+        process.wait()
+        run = runs.Run(DEADLINE, is_reported=True, grace=grace)
+        assert server_runs._Server(command, process, output, run).inspect().description == expected
+
+
 def test_busy_custom_probe_delays_one_case(server, monkeypatch):
     waits = []
     monkeypatch.setattr(starting.Retries, "wait", lambda retries: waits.append(retries))
