@@ -425,6 +425,16 @@ def test_close_timeout_warns_of_delivery(shm_daemon, method, size):
         assert "closed" in repr(cpg)
 
 
+@pytest.mark.parametrize("method", ["finalize", "close", "__exit__"])
+def test_closing_holds_lock(module_pair, method):
+    """Another thread may be accessing the shared memory."""
+    locks = []
+    with Votequorum.initialize(address=module_pair.address()) as vq:
+        vq._handle.connection._lifetime.on_close.append(lambda: locks.append(backend.current_run_lock()))
+        getattr(vq, method)()
+    assert locks == [vq._lock]
+
+
 def test_exit_passes_exception_on(module_pair):
     """`Cpg` doesn't wait for its messages if the block has raised an exception."""
     error = LookupError()

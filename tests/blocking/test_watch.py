@@ -19,7 +19,7 @@ from tests.ipc.programs import in_child
 from tests.node.support import TOKEN_AGE
 from tests.support import assert_no_leaks
 from votequorum_ipc import BadHandle, QuorumState, Security, Timeout, blocking, watch_quorum
-from votequorum_ipc._runtime.backend import BLOCKING_RUNS
+from votequorum_ipc._runtime.backend import BLOCKING_RUNS, current_run_lock
 from votequorum_ipc.testing import simulated_cluster_in_thread
 
 
@@ -105,6 +105,14 @@ def test_loop_skips_change_that_current_saw(threaded_cluster, watcher):
 # --- timeouts ---
 
 
+@pytest.mark.parametrize("timeout", [None, math.inf])
+def test_unlimited_status_needs_no_diagnosis(module_pair, timeout):
+    """Tracking a pending decision costs extra queries, and only serves the message of a `Timeout`."""
+    with mock.patch("votequorum_ipc.blocking.watch.track_pending") as track_pending:
+        blocking.cluster_status(module_pair.address(), timeout=timeout)
+    track_pending.assert_not_called()
+
+
 def test_zero_timeout_is_a_limit(threaded_cluster):
     threaded_cluster.pause(1)
     with pytest.raises(Timeout, match="within 0 s"):
@@ -185,6 +193,28 @@ def test_watcher_blames_pending_decision(undecided_address: str) -> None:
 
 
 # --- threads and processes ---
+
+
+@pytest.mark.parametrize(
+    ("method", "coroutine"),
+    [
+        ("current", "_current"),
+        ("next_view", "_next_view"),
+        ("next_view", "_take_saved_view"),
+        ("close", "aclose"),
+    ],
+)
+def test_every_call_holds_lock(unused_address, monkeypatch, method, coroutine):
+    async def record_lock(*_):
+        locks.append(current_run_lock())
+        return mock.sentinel.view
+
+    locks = []
+    watcher = blocking.watch_quorum(unused_address)
+    monkeypatch.setattr(watcher._watcher, "_next_view", mock.AsyncMock(side_effect=Timeout("expired")))
+    monkeypatch.setattr(watcher._watcher, coroutine, record_lock)
+    getattr(watcher, method)()
+    assert locks == [watcher._lock]
 
 
 def test_change_is_kept_for_iterating_thread(threaded_cluster, watcher):

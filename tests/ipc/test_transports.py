@@ -132,9 +132,11 @@ def requests_in_flight(server, connection, response_size):
     return count
 
 
-@only_shm
-async def test_notification_bytes_are_limited(manual_server, connection):
-    assert requests_in_flight(manual_server, connection, response_size=1) == 128
+async def test_128_requests_may_be_in_flight(manual_server, monkeypatch):
+    """The responses take up no space here, so that only their number counts."""
+    async with await manual_server.connect() as connection:
+        monkeypatch.setattr(connection._transport, "cost", lambda _: 1)
+        assert requests_in_flight(manual_server, connection, response_size=1) == 128
 
 
 @only_shm

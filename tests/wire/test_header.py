@@ -95,9 +95,24 @@ def test_shared_id_allows_size_of_largest_layout(shop):
     assert shop.from_client.parse(header(1, 21) + bytes(5))._layout is unlimited
 
 
+def test_identify_compares_sizes(shop):
+    fixed = shop.request("fixed", 1, "number" / c.Int8un)
+    variable = shop.request("variable", 1, "number" / c.Int32un, "text" / RestOfMessage(most=4))
+    found = [wire.identify(shop, header(1, size).ljust(size, b"\0")) for size in (17, 19, 20)]
+    assert found == [fixed, fixed, variable]
+
+
 def test_building_unknown_id_raises():
     with pytest.raises(InvalidParam, match="unknown id 99"):
         quorum.MESSAGES.from_client.build({"id": 99})
+
+
+@pytest.mark.parametrize(("fitting", "unfit"), [(-(2**31), -(2**31) - 1), (2**31 - 1, 2**31)])
+def test_serial_number_must_fit_header(shop, fitting, unfit):
+    layout = shop.request("order", None, "id" / c.Int64sn)
+    assert message_id(layout.encode(id=fitting)) == fitting
+    with pytest.raises(InvalidParam, match="pass the header's as 'header_id'"):
+        layout.encode(id=unfit)
 
 
 # --- decoding one message ---
@@ -107,6 +122,13 @@ def test_building_unknown_id_raises():
 def test_fixed_size_must_be_exact(size, reason):
     with pytest.raises(MessageError, match=reason):
         votequorum.GETINFO.decode(header(0, size).ljust(size, b"\0"))
+
+
+@pytest.mark.parametrize("size", [19, 21])
+def test_size_must_match_length(shop, size):
+    layout = shop.request("note", 1, "text" / RestOfMessage(most=8))
+    with pytest.raises(MessageError, match=f"header says {size} bytes, got 20"):
+        layout.decode(header(1, size) + b"abcd")
 
 
 def test_bytes_after_last_field_are_rejected(shop):
