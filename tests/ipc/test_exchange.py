@@ -303,6 +303,39 @@ def test_optional_response_may_be_skipped(responses: list[bytes], expected: byte
     assert (call.ready, call.response, probe.response) == (True, expected, b"probe")
 
 
+@pytest.mark.parametrize(("is_cancelled", "sent"), [(False, [b"after 1", b"other"]), (True, [b"other"])])
+def test_follow_up_goes_first_unless_cancelled(is_cancelled: bool, sent: list[bytes]) -> None:
+    exchange = scripted_exchange()
+    call = exchange.queue_call(b"first", deferred=True)
+    call.follow_up = lambda response: PendingCall(b"after " + response, 1)
+    exchange.queue_call(b"other")
+    exchange.send()
+    if is_cancelled:
+        exchange.abandon(call)
+    exchange.receive_responses(b"1")
+    assert exchange.send_queued() == sent
+    exchange.queue_call(b"pipelined")
+    assert exchange.send_queued() == [b"pipelined"]
+
+
+def test_fast_path_does_not_overtake_queue() -> None:
+    exchange = scripted_exchange()
+    exchange.queue_call(b"queued")
+    assert not exchange.is_idle()
+    assert not exchange.send_immediately(PendingCall(b"later", 1))
+    assert exchange.transport.sent == []
+
+
+def test_disabled_exchange_sends_nothing() -> None:
+    """A forked child has released the transport, but inherits the queue."""
+    exchange = scripted_exchange()
+    exchange.disable(Library("forked"))
+    exchange.send_immediately(PendingCall(b"direct", 1))
+    exchange.queue_call(b"queued")
+    exchange.send()
+    assert exchange.transport.sent == []
+
+
 SCRIPTS: Final = st.fixed_dictionaries(
     {
         "responses": st.lists(st.binary(max_size=1), max_size=3),

@@ -12,6 +12,7 @@ import trio.testing
 
 from harness.waiting import DEADLINE
 from votequorum_ipc import BadHandle, Library, TryAgain
+from votequorum_ipc._runtime.blocking_backend import RunLock, run_blocking
 from votequorum_ipc.ipc import let_servers_end, lingering, wait_for_any
 from votequorum_ipc.ipc.transport import FLOW_CONTROL_TRY_AGAIN
 
@@ -107,6 +108,16 @@ async def test_connection_is_only_shared_with_owner(connection):
     owner = threading.get_ident()
     assert connection._lifetime.is_shared_with({owner})
     assert not connection._lifetime.is_shared_with({owner + 1})
+
+
+@pytest.mark.parametrize(("threads", "is_shared"), [(set(), False), ({1}, True)])
+def test_locked_connection_is_shared_with_all(manual_server, threads, is_shared):
+    lock = RunLock()
+    connection = run_blocking(manual_server.connect(), DEADLINE, lock)
+    try:
+        assert connection._lifetime.is_shared_with(threads) == is_shared
+    finally:
+        run_blocking(connection.aclose(), None, lock)
 
 
 async def test_only_owner_can_close(connection):

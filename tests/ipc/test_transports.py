@@ -222,6 +222,23 @@ async def test_pair_may_end_after_first_request(manual_server, connection, follo
     assert manual_server.take_requests() == [b"other"]
 
 
+@only_shm
+async def test_cancelled_pair_is_undone(manual_server, connection):
+    async def call():
+        await connection.request_pair(
+            b"first", lambda _: b"second", undo=lambda response: b"undo " + response
+        )
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(call)
+        await trio.testing.wait_all_tasks_blocked()
+        nursery.cancel_scope.cancel()
+    assert manual_server.take_requests() == [b"first"]
+    manual_server.respond(b"response")
+    connection.queued_events()
+    assert manual_server.take_requests() == [b"undo response"]
+
+
 # --- notification bytes ---
 
 
@@ -231,6 +248,16 @@ async def test_one_byte_is_read_for_each_event(manual_server, connection):
     manual_server.socket.send(b"surplus")
     assert connection.queued_events() == 1
     assert manual_server.client_socket.recv(100) == b"surplus"
+
+
+@only_shm
+async def test_late_byte_is_still_expected(manual_server, connection):
+    manual_server.rings["event"].write(b"event")
+    assert connection.queued_events() == 1
+    assert not connection._transport.is_idle()
+    manual_server.socket.send(b"\0")
+    connection.queued_events()
+    assert connection._transport.is_idle()
 
 
 @only_shm
