@@ -295,6 +295,12 @@ tests:
       - {series: 'ha_cluster_corosync_retransmits_total{job="c", instance="a"}', values: '0+10x10'}
     alert_rule_test:
       - {eval_time: 8m, alertname: CorosyncRetransmitting, exp_alerts: *retransmitting}
+  - name: packet loss also makes some scrapes fail, at one scrape a minute
+    interval: 1m
+    input_series:
+      - {series: 'ha_cluster_corosync_retransmits_total{job="c", instance="a"}', values: '0+60x3 _ 300+60x3 _ 600+60x3'}
+    alert_rule_test:
+      - {eval_time: 12m, alertname: CorosyncRetransmitting, exp_alerts: *retransmitting}
   - name: occasional retransmits, a burst during a failover, and a restart
     interval: 1m
     input_series:

@@ -171,7 +171,7 @@ groups:
       - alert: CorosyncRetransmitting
         # One stuck message blocks all later ones, yet is only retransmitted about five times per token timeout.
         # So the threshold is low, and the duration excludes bursts.
-        expr: rate(ha_cluster_corosync_retransmits_total[2m]) > 0.1
+        expr: rate(ha_cluster_corosync_retransmits_total[3m]) > 0.1
         for: 5m
         labels: {severity: warning}
         annotations:
