@@ -91,16 +91,22 @@ def test_duplicate_node_name_warns_once() -> None:
     [
         (NODE, "votes: 2", "did you mean quorum_votes?"),
         (BEGINNING, "cipher: aes256", "did you mean crypto_cipher?"),
-        (BEGINNING, "model: nss", "did you mean crypto_model or knet_compression_model?"),
+        ("quorum {\n", "votes_tracking: 1", "did you mean expected_votes_tracking?"),
         (BEGINNING, "interface {\ntransport: udpu\n}", "transport belongs in the totem section"),
         ("quorum {\n", "timeout: 5000", "timeout belongs in the quorum.device section"),
         (BEGINNING, "two_node: 1", "two_node belongs in the quorum section"),
     ],
-    ids=["votes", "cipher", "two candidates", "outer section", "inner section", "other section"],
+    ids=["votes", "cipher", "several words", "outer section", "inner section", "other section"],
 )
 def test_hint_for_ignored_key(before: str, added: str, hint: str) -> None:
     [warning] = messages_for(conf(3).replace(before, f"{before}{added}\n"))
     assert warning.endswith(f"has no effect: {hint}")
+
+
+def test_long_prefix_is_no_hint() -> None:
+    """Several obsolete keys end in `_timeout`, but the user means `token`."""
+    [warning] = messages_for(conf(3).replace(BEGINNING, f"{BEGINNING}timeout: 3000\n"))
+    assert "rrp_" not in warning
 
 
 def test_quorum_votes_beside_node_list() -> None:

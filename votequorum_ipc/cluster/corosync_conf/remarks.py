@@ -238,7 +238,7 @@ def _unknown_key_hint(setting: Setting) -> str:
     similar = get_close_matches(setting.key.lower(), candidates, n=1, cutoff=_SIMILARITY_CUTOFF)
     if similar:
         return f"did you mean {similar[0]}?"
-    prefixed = [name for name in candidates if name.endswith(f"_{setting.key}")]
+    prefixed = [name for name in candidates if name.partition("_")[2] == setting.key]
     sections = [name for name in KNOWN_KEYS if is_known(name, setting.key)]
     # A key that is only nested at the wrong depth, such as `transport` in `interface`, needs no prefix.
     if prefixed and not any(_are_nested(setting.section, name) for name in sections):
