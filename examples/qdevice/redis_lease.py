@@ -3,7 +3,8 @@
 Example: python redis_lease.py redis.example/my-cluster
 
 The argument is HOST[:PORT][/KEY], and the default key is "quorum". Each cluster needs its own key. Clusters
-that share one look healthy, but block each other's takeover after a crash.
+that share one look healthy, but block each other's takeover after a crash. To change the key, see "Changing
+the store" in docs/operations/lease.md.
 
 Redis only accepts other hosts if `bind` includes an address that they can reach, and if it has a password.
 Set `requirepass PASSWORD` on the server, and put that password in the device's environment variable
@@ -125,8 +126,10 @@ def redis_lease(server: str) -> Lease:
         server: The address of the Redis server and the cluster's key, as "HOST[:PORT][/KEY]".
 
     Raises:
-        ValueError: The port is not a number.
+        ValueError: The port is not a number, or the key is empty.
     """
+    if server.endswith("/"):
+        raise ValueError("the key must not be empty")
     address, _, key = server.partition("/")
     host, _, port = address.partition(":")
     # Every user can read a command line, but not another user's environment.

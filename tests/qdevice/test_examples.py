@@ -364,6 +364,12 @@ async def test_default_redis_key_is_quorum(redis: int) -> None:
     assert not await redis_lease.redis_lease(f"127.0.0.1:{redis}/quorum")(view(2))
 
 
+def test_empty_redis_key_is_rejected() -> None:
+    """An unset variable in a unit must not give this node a lease of its own."""
+    with pytest.raises(ValueError, match="key"):
+        redis_lease.redis_lease("127.0.0.1/")
+
+
 # --- split brain ---
 
 VoteFactory = Callable[[int], Vote]
