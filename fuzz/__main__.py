@@ -59,7 +59,7 @@ _REQUIRED_PACKAGES: Final = ("hypothesis", "pytest", "rich")
     help="Instead of running a TARGET, attack the daemon at this address, such as '@mine-{service}'. "
     "This may crash the daemon.",
 )
-@click.option("--replay", metavar="FAILURE", help="Replay the stored failure with this name.")
+@click.option("--replay", metavar="FAILURE", help="Replay the stored failure with this name or path.")
 @click.option("--times", type=click.IntRange(1), default=5, show_default=True, help="Number of replays.")
 @click.option(
     "--corpus",

@@ -134,10 +134,14 @@ def short_traceback(error: BaseException) -> str:
 def replay(target: Target, name: str, directory: Path, times: int = REPETITIONS) -> Replay:
     """Check a stored case again, unmodified.
 
+    `name` is the name of a failure in `directory`, with or without ".py", or the path of its file.
+
     Raises:
         FileNotFoundError: If there is no failure with this name.
     """
-    path = path_of(target.name, name, directory)
+    path = Path(name)
+    if path.suffix != ".py" or not path.is_file():
+        path = path_of(target.name, name.removesuffix(".py"), directory)
     if not path.is_file():
         raise FileNotFoundError(f"no failure {name!r} of {target.name} in {path.parent}")
     stored = {"Event": SendEvent, **target.names}  # `SendEvent` used to be named `Event`.

@@ -598,6 +598,16 @@ def test_cli_reports_and_replays_failure(only_numbers: None, tmp_path: Path) -> 
     )
 
 
+def test_cli_replays_path_or_file_name(only_numbers: None, tmp_path: Path) -> None:
+    """A path needs no `--corpus`."""
+    name = failures.store("numbers", 1000, "too much", failures.Repetition(5, 5), tmp_path)
+    path = failures.path_of("numbers", name, tmp_path)
+    for arguments in [(str(path),), (path.name, "--corpus", str(tmp_path))]:
+        result = run("numbers", "--replay", *arguments)
+        assert result.exit_code == 1
+        assert result.output.endswith("ValueError: 1000 is too much\n")
+
+
 @pytest.mark.parametrize(
     ("arguments", "complaint"),
     [
