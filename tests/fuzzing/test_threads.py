@@ -539,3 +539,35 @@ def test_thread_waiting_for_decision_is_idle(timeout):
         eventually=survivor_is_quorate,
         settle_time=10,
     )
+
+
+def test_concurrent_checks_take_turns():
+    """Each check patches `time`, so the first must not undo its patches while the second is running."""
+    real_functions = (time.monotonic, time.sleep)
+    first_started = threading.Event()
+    second_started = threading.Event()
+    first_finished = threading.Event()
+
+    async def first(address, state):
+        first_started.set()
+        second_started.wait(0.5)  # This times out if the checks take turns.
+
+    async def second(address, state):
+        second_started.set()
+        start = time.monotonic()
+        assert first_finished.wait(60)
+        await trio.sleep(2)
+        assert time.monotonic() - start == pytest.approx(2)
+
+    def check_second():
+        assert first_started.wait(60)
+        check(second)
+
+    with concurrent.futures.ThreadPoolExecutor() as executor:
+        second_check = executor.submit(check_second)
+        try:
+            check(first)
+        finally:
+            first_finished.set()
+        second_check.result()
+    assert (time.monotonic, time.sleep) == real_functions

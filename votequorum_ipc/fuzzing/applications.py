@@ -51,6 +51,9 @@ _BUGS: Final = (AssertionError, AttributeError, NameError)
 _REACTION_TIME: Final = 17
 """The part of the default `settle_time` that doesn't depend on corosync's timeouts, in seconds."""
 
+_turn: Final = threading.RLock()
+"""Held during a run, which patches the `time` module and seeds `random` for the whole process."""
+
 
 def check_application(
     application: Callable[[int, str, StateT], Awaitable[object]],
@@ -66,7 +69,8 @@ def check_application(
 
     The cluster detects failures and reconnects as slowly as a real one, but in virtual time. The clocks of
     trio, `time.time` and `time.monotonic` all follow that time. The same arguments give the same run, with or
-    without hypothesis, unless threads race with each other or with a task.
+    without hypothesis, unless threads race with each other or with a task. Checks in different threads take
+    turns.
 
     A run has three phases:
 
@@ -117,7 +121,8 @@ def check_application(
         settle_time = _default_settle_time(config)
     check = _Check(application, config, tuple(schedule), state_factory, always, eventually, settle_time)
     run = _Run(check)
-    call_seeded(run.run)
+    with _turn:
+        call_seeded(run.run)
     if run.failure is not None:
         reraise(run.failure)
 
