@@ -1,18 +1,23 @@
-"""A failing message shrinks to the fewest list items and bytes that show the failure."""
+"""A failing case shrinks to the fewest requests, list items and bytes that show the failure."""
 
+import itertools
 import statistics
+import sys
 
 import construct as c
 import pytest
 from hypothesis import strategies as st
 
-from tests.strategies.sampling import counterexample
-from votequorum_ipc.strategies import AlmostValid, Lie, almost_valid, frames, valid
+from tests.strategies.sampling import counterexample, sample
+from votequorum_ipc.strategies import AlmostValid, Lie, almost_valid, attacks, frames, valid
+from votequorum_ipc.strategies.attacks import raw_id
+from votequorum_ipc.strategies.cases import Send
+from votequorum_ipc.strategies.combinators import prunable_lists, sampled_late, weighted_late
 from votequorum_ipc.strategies.conforming_values import values_to_set
 from votequorum_ipc.strategies.faults import _similar_names
 from votequorum_ipc.strategies.intact import _bursts
 from votequorum_ipc.types import ValueType
-from votequorum_ipc.wire import ServiceMessages
+from votequorum_ipc.wire import ServiceMessages, votequorum
 from votequorum_ipc.wire.fields import CharArray
 
 NODES = {"services": "quorum", "messages": "v1_nodelist_notification event"}
@@ -138,3 +143,57 @@ def test_binary_value_shrinks_to_string():
         values_to_set(), lambda pair: pair[0] == ValueType.BINARY, lambda pair: len(pair[1]) > 20
     )
     assert value_type == ValueType.STRING
+
+
+class Stop(BaseException):
+    """Ends the shrinking. hypothesis doesn't catch it, because it is not an `Exception`."""
+
+
+def crashes(steps):
+    """Model a server that crashes on a huge `expected_votes` once a client has started tracking."""
+    is_tracking = False
+    for data in [step.data for step in steps if isinstance(step, Send)]:
+        if raw_id(data) == votequorum.TRACKSTART.id:
+            is_tracking = True
+        elif is_tracking and raw_id(data) == votequorum.SETEXPECTED.id:
+            offset = votequorum.SETEXPECTED.offset("expected_votes")
+            if int.from_bytes(data[offset : offset + 4], sys.byteorder) > 10**6:
+                return True
+    return False
+
+
+def gets_short(number):
+    """Return whether an attack is down to five steps within 100 runs after its first failure."""
+    outcomes = []
+
+    def run(steps):
+        has_crashed = crashes(steps)
+        if has_crashed or outcomes:
+            outcomes.append(has_crashed and len(steps) <= 5)
+            if outcomes[-1] or len(outcomes) == 100:
+                raise Stop
+        return has_crashed
+
+    with pytest.raises(Stop):
+        counterexample(attacks(services=["votequorum"], damage=False), run, number)
+    return outcomes[-1]
+
+
+@pytest.mark.slow
+def test_attack_shrinks_in_few_runs():
+    """Each run starts a server, so the shrinker must delete requests before it simplifies them.
+
+    It can get stuck now and then, so three seeds out of six are enough.
+    """
+    successes = filter(gets_short, range(6))
+    assert len(list(itertools.islice(successes, 3))) == 3
+
+
+@pytest.mark.parametrize("max_size", [0, 1, 2, 7])
+def test_prunable_list_reaches_max_size(max_size):
+    assert max(map(len, sample(prunable_lists(st.integers(), max_size), 50))) == max_size
+
+
+def test_late_choices_reach_every_value():
+    assert set(sample(sampled_late("abc"), 50)) == set("abc")
+    assert set(sample(weighted_late((1, st.just("a")), (2, st.just("b"))), 50)) == set("ab")

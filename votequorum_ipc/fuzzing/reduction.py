@@ -1,6 +1,6 @@
 """Remove the needless steps from an attack that hypothesis had no time to shrink.
 
-hypothesis simplifies the hundreds of values in an attack before it deletes any steps, which can take minutes.
+hypothesis needs several runs to delete a step, which can take minutes for a hang or for a long burst.
 """
 
 from __future__ import annotations
