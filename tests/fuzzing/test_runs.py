@@ -14,6 +14,7 @@ from fuzz import planted
 from votequorum_ipc.fuzzing import ProgramFailed, attack, check_server, runs
 from votequorum_ipc.fuzzing.engine import EngineCase, format_case
 from votequorum_ipc.fuzzing.server import running_server
+from votequorum_ipc.fuzzing.server_runs import Failure, ServerCheck
 from votequorum_ipc.strategies import ServerScript, attacks, cases, fuzz_settings, server_scripts
 from votequorum_ipc.strategies.cases import Connect, Send
 from votequorum_ipc.strategies.combinators import independent, shrinkable_lists
@@ -54,7 +55,7 @@ class Program:
         self.failures = []
         """The time and the timeout of each run that failed."""
 
-    def run(self, case, *, hangs=False, crashes=False, seconds=0.1, command="program"):
+    def run(self, case, *, hangs=False, crashes=False, seconds=0.1, command="program", is_short=False):
         def check(run):
             run.timed_out = hangs or seconds > run.timeout
             self.now += run.timeout if run.timed_out else seconds
@@ -62,7 +63,7 @@ class Program:
                 self.failures.append((self.now, run.timeout))
                 raise ProgramFailed("hung" if run.timed_out else "crashed")
 
-        runs.run_case(command, case, 15, check)
+        runs.run_case(command, case, 15, check, is_short=is_short)
 
     def seconds_since_failure(self):
         return self.now - self.failures[0][0]
@@ -323,12 +324,46 @@ def test_interrupt_prints_smallest_failing_case():
     assert len(case) == int(done.stdout)
 
 
-def test_waiting_leaves_time_to_shrink(program):
+@pytest.mark.parametrize("is_short", [False, True])
+def test_waiting_leaves_time_to_shrink(program, is_short):
     @shrinking
     @given(st.integers(0, 1000))
     def check(number):
         program.now += runs.SHRINK_LIMIT
         runs.extend_deadlines(runs.SHRINK_LIMIT)
-        program.run(number, crashes=number >= 17)
+        program.run(number, crashes=number >= 17, is_short=is_short)
 
     assert "number=17," in report_of(check)
+
+
+@pytest.mark.parametrize(("length", "limit"), [(5, runs.EARLY_LIMIT), (6, runs.SHRINK_LIMIT)])
+def test_only_short_attack_is_reported_early(program, monkeypatch, length, limit):
+    """The shrinker has plenty to try, but the attack stays the same."""
+
+    def crash(server, steps, run):
+        program.now += 1
+        if len(steps) < length:
+            return None
+        program.failures.append((program.now, run.timeout))
+        return Failure("crashed", "crash", "")
+
+    monkeypatch.setattr(ServerCheck, "run", crash)
+
+    @shrinking
+    @given(LONG_LISTS.filter(is_bad))
+    def check(case):
+        check_server(["server"], f"@{NAME}", [Connect(0, "cmap")] * length)
+
+    report_of(check)
+    (first, _), *_, (last, _) = program.failures
+    assert limit < last - first < limit + 5
+
+
+def test_progress_postpones_early_report(program):
+    @shrinking
+    @given(LONG_LISTS.filter(is_bad))
+    def check(case):
+        program.run("x" * (100 - len(program.failures)), crashes=True, seconds=1, is_short=True)
+
+    report_of(check)
+    assert program.seconds_since_failure() > runs.SHRINK_LIMIT
