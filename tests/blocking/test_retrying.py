@@ -1,5 +1,6 @@
 """Tests for the blocking `retry`."""
 
+import math
 from unittest import mock
 
 import pytest
@@ -28,16 +29,17 @@ def test_every_argument_is_passed():
     assert blocking.retry(divmod, 7, 2) == (3, 1)
 
 
-@pytest.mark.parametrize("limit", ["timeout", "deadline"])
-def test_retrying_stops_at_limit(blocking_clock, limit):
+@pytest.mark.parametrize(
+    ("timeout", "deadline"), [(1500, math.inf), (None, 1500), (1500, 9000), (9000, 1500)]
+)
+def test_retrying_stops_at_first_limit(blocking_clock, timeout, deadline):
     """Each attempt takes 1000 seconds, so the limit is reached during the second one."""
 
     def refuse():
         blocking_clock.jump(1000)
         raise TryAgain("busy")
 
-    limits = {"timeout": 1500, "deadline": blocking_clock.monotonic() + 1500}
     call = mock.Mock(wraps=refuse, side_effect=[mock.DEFAULT, mock.DEFAULT, "third attempt"])
     with pytest.raises(TryAgain):
-        blocking.retry(call, **{limit: limits[limit]})
+        blocking.retry(call, timeout=timeout, deadline=blocking_clock.monotonic() + deadline)
     assert call.call_count == 2

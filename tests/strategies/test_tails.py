@@ -41,6 +41,7 @@ def frame_with(field, value):
         (c.Prefixed(c.Byte, c.GreedyRange(CHARS)), ["a"], "s[0]", b"\4a\0XY"),
         (c.Switch(c.this.n, {0: c.Byte, 1: CHARS}), "a", "s", b"a\0XY"),
         (c.If(c.this.n, CHARS), "a", "s", b"a\0XY"),
+        (c.IfThenElse(c.this.n == 0, c.Byte, CHARS), "a", "s", b"a\0XY"),
     ],
 )
 def test_tail_is_filled(field, value, name, expected):
