@@ -131,6 +131,20 @@ def short_traceback(error: BaseException) -> str:
     return "".join(traceback.format_exception(error, limit=-3))
 
 
+def _find(target: str, name: str, directory: Path) -> Path:
+    """Return the file of one of this target's failures. See `replay`."""
+    if "/" in name and name.endswith(".py"):
+        path = Path(name)
+        # Another target's case could pass, and its bug would then look fixed.
+        if not path.is_file() or path.absolute().parts[-3:-1] != (target, "failures"):
+            raise FileNotFoundError(f"{name} is not a stored failure of {target}")
+        return path
+    path = path_of(target, name.removesuffix(".py"), directory)
+    if not path.is_file():
+        raise FileNotFoundError(f"no failure {name!r} of {target} in {path.parent}")
+    return path
+
+
 def replay(target: Target, name: str, directory: Path, times: int = REPETITIONS) -> Replay:
     """Check a stored case again, unmodified.
 
@@ -139,11 +153,7 @@ def replay(target: Target, name: str, directory: Path, times: int = REPETITIONS)
     Raises:
         FileNotFoundError: If there is no failure with this name.
     """
-    path = Path(name)
-    if path.suffix != ".py" or not path.is_file():
-        path = path_of(target.name, name.removesuffix(".py"), directory)
-    if not path.is_file():
-        raise FileNotFoundError(f"no failure {name!r} of {target.name} in {path.parent}")
+    path = _find(target.name, name, directory)
     stored = {"Event": SendEvent, **target.names}  # `SendEvent` used to be named `Event`.
     exec(compile(_LEGACY_IMPORT.sub(_IMPORT, path.read_text()), path, "exec"), stored)
     case = stored["CASE"]

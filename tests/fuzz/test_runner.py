@@ -608,6 +608,15 @@ def test_cli_replays_path_or_file_name(only_numbers: None, tmp_path: Path) -> No
         assert result.output.endswith("ValueError: 1000 is too much\n")
 
 
+def test_cli_rejects_path_of_other_target(only_numbers: None, tmp_path: Path) -> None:
+    """That case could pass here, so the bug would look fixed."""
+    name = failures.store("other", 1, "too little", failures.Repetition(5, 5), tmp_path)
+    for path in [failures.path_of("other", name, tmp_path), failures.path_of("numbers", name, tmp_path)]:
+        result = run("numbers", "--replay", str(path))
+        assert result.exit_code == 64
+        assert f"{path} is not a stored failure of numbers" in result.output
+
+
 @pytest.mark.parametrize(
     ("arguments", "complaint"),
     [
