@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import concurrent.futures
 import contextlib
+import contextvars
 import functools
 import logging.handlers
 import math
+import multiprocessing
 import os
 import queue
 import socketserver
@@ -16,8 +18,9 @@ import time
 import pytest
 import trio
 
+from harness.waiting import DEADLINE
 from votequorum_ipc import CsError, Quorum, blocking, cluster_status, run_while_quorate
-from votequorum_ipc.fuzzing import check_application, threads, virtual_loop
+from votequorum_ipc.fuzzing import check_application, threads, virtual_loop, virtual_time
 from votequorum_ipc.qdevice import Lease, run_qdevice
 from votequorum_ipc.strategies import Happening
 from votequorum_ipc.testing import DeviceConfig, configuration
@@ -571,3 +574,52 @@ def test_concurrent_checks_take_turns():
             first_finished.set()
         second_check.result()
     assert (time.monotonic, time.sleep) == real_functions
+
+
+@pytest.mark.filterwarnings("error::RuntimeWarning")
+def test_thread_waiting_for_turn_is_idle():
+    """Otherwise, the running check would wait for that job, and then warn about it."""
+    checks = []
+
+    async def do_nothing(address, state):
+        pass
+
+    async def submit_check(address, state):
+        checks.append(executor.submit(contextvars.Context().run, check, do_nothing))
+
+    with concurrent.futures.ThreadPoolExecutor() as executor:
+        check(submit_check)
+        checks[0].result()
+
+
+def test_check_can_nest_in_a_thread():
+    nested = []
+
+    async def inner(address, state):
+        nested.append(address)
+
+    async def outer(address, state):
+        await trio.to_thread.run_sync(check, inner)
+        state.add("finished")
+
+    def inner_has_finished(state, cluster):
+        assert "finished" in state or trio.current_time() < 1
+
+    check(outer, always=inner_has_finished)
+    assert nested
+
+
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_forked_child_has_its_own_turn():
+    """The thread that has the parent's turn doesn't exist in the child."""
+
+    def take_turn():
+        with virtual_time.exclusive_turn():
+            pass
+
+    child = multiprocessing.get_context("fork").Process(target=contextvars.Context().run, args=[take_turn])
+    with virtual_time.exclusive_turn():
+        child.start()
+    child.join(DEADLINE)
+    child.kill()
+    assert child.exitcode == 0

@@ -30,7 +30,7 @@ from ..qdevice.run import _on_vote_error
 from ..strategies import Happening
 from ..testing import SimulatedCluster, simulated_cluster
 from .virtual_loop import VirtualLoop
-from .virtual_time import call_seeded
+from .virtual_time import call_seeded, exclusive_turn
 
 StateT = TypeVar("StateT")
 
@@ -50,9 +50,6 @@ _BUGS: Final = (AssertionError, AttributeError, NameError)
 
 _REACTION_TIME: Final = 17
 """The part of the default `settle_time` that doesn't depend on corosync's timeouts, in seconds."""
-
-_turn: Final = threading.RLock()
-"""Held during a run, which patches the `time` module and seeds `random` for the whole process."""
 
 
 def check_application(
@@ -121,7 +118,7 @@ def check_application(
         settle_time = _default_settle_time(config)
     check = _Check(application, config, tuple(schedule), state_factory, always, eventually, settle_time)
     run = _Run(check)
-    with _turn:
+    with exclusive_turn():
         call_seeded(run.run)
     if run.failure is not None:
         reraise(run.failure)

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import contextlib
+import contextvars
+import os
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -19,6 +21,29 @@ virtual deadline never fires. The watchdog of `run_while_quorate` would otherwis
 
 _WALL_TIME: Final = 1.8e9
 """Where the system clock starts, in seconds since the Epoch. It is fixed so that runs are reproducible."""
+
+_turns: Final[dict[int, threading.Semaphore]] = {}
+"""The semaphore of each process id, because a forked child must not wait for its parent's threads. A thread
+that waits for a `Semaphore` counts as idle, unlike one that waits for a `Lock`; see `threads`."""
+
+_has_turn: Final = contextvars.ContextVar("has_turn", default=False)
+
+
+@contextlib.contextmanager
+def exclusive_turn() -> Iterator[None]:
+    """Wait for the runs in other threads, because a run patches `time` and seeds `random` for all threads.
+
+    A run that the application starts with `trio.to_thread` shares the application's turn.
+    """
+    if _has_turn.get():
+        yield
+        return
+    with _turns.setdefault(os.getpid(), threading.Semaphore()):
+        token = _has_turn.set(True)
+        try:
+            yield
+        finally:
+            _has_turn.reset(token)
 
 
 @contextlib.contextmanager
