@@ -40,6 +40,8 @@ RESPONSE = quorum.GETQUORATE_RESPONSE.encode(error=1, quorate=0)
 async def served(script):
     """Yield the client's socket and the server's session."""
     ours, theirs = socket.socketpair()
+    # As on a listener. Otherwise, the server gives its files to a uid that a user namespace may lack.
+    theirs.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
     session = Session(script)
     with ours:
         async with trio.open_nursery() as nursery:
