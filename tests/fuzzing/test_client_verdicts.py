@@ -6,7 +6,8 @@ import sys
 import pytest
 
 from harness.waiting import DEADLINE, eventually
-from votequorum_ipc.fuzzing import ProgramFailed, check_client, checks, pauses
+from votequorum_ipc.fuzzing import ProgramFailed, check_client, checks
+from votequorum_ipc.fuzzing.memory import process_memory
 from votequorum_ipc.strategies import ServerScript
 from votequorum_ipc.wire.setup import CONNECTION_REQUEST
 
@@ -64,7 +65,7 @@ def waiting_client(unused_address, tmp_path, monkeypatch):
 
     monkeypatch.setattr(checks, "wait_for_exit", expire_once)
     monkeypatch.setattr(checks, "IDLE_TIMEOUT", 0)
-    monkeypatch.setattr(pauses, "_patience", {})
+    monkeypatch.setattr(process_memory, "healthy_runs", {})
     handshake = CONNECTION_REQUEST.encode(max_msg_size=8192).hex()
     return [sys.executable, "-IS", "-c", WAITS_FOR_DISCONNECT, unused_address, handshake, marker]
 

@@ -14,6 +14,7 @@ from hypothesis import strategies as st
 
 from fuzz import planted
 from votequorum_ipc.fuzzing import ProgramFailed, check_client, checks, pauses
+from votequorum_ipc.fuzzing.memory import process_memory
 from votequorum_ipc.strategies import ServerScript, fuzz_settings
 from votequorum_ipc.strategies.cases import Fault
 
@@ -35,7 +36,7 @@ def executable(tmp_path_factory):
 
 @pytest.fixture
 def client(executable, host, monkeypatch):
-    monkeypatch.setattr(pauses, "_patience", {})
+    monkeypatch.setattr(process_memory, "healthy_runs", {})
     with host.namespace():
         yield executable
 
@@ -101,16 +102,36 @@ def test_polling_client_is_fuzzed_and_ended(client):
         check_client([client, "polls"], MANY_VOTES)
 
 
-def test_generated_healthy_script_is_a_healthy_run(client):
-    """A test that makes no healthy run of its own starts with hypothesis's simplest script."""
+def fuzz(command):
+    """Run a test that makes no healthy run of its own. It starts with hypothesis's simplest script."""
 
     @settings(fuzz_settings, database=None, phases=[Phase.generate])
     @given(st.sampled_from([HEALTHY, MANY_VOTES]))
     def check(script):
-        check_client([client, "400"], script)
+        check_client(command, script)
 
+    check()
+
+
+def test_generated_healthy_script_is_a_healthy_run(client):
     with pytest.raises(ProgramFailed, match="SIGABRT"):
-        check()
+        fuzz([client, "400"])
+
+
+def test_second_client_gets_own_healthy_run(client):
+    """Both commands start with the same program, as those of two Python clients do."""
+    fuzz(["env", client, "no-calls"])
+    with pytest.raises(ProgramFailed, match="SIGABRT"):
+        fuzz(["env", client, "400"])
+
+
+@pytest.mark.usefixtures("client")
+def test_new_arguments_use_most_similar_command():
+    pauses.remember_pause(["python", "polls.py", "/tmp/1"], 9, activity_limit=2)
+    pauses.remember_pause(["python", "pauses.py", "/tmp/2"], 3)
+    assert pauses.patience_for(["python", "pauses.py", "/tmp/3"]).activity_limit == math.inf
+    assert pauses.patience_for(["python", "polls.py", "/tmp/4"]).activity_limit == 2
+    assert pauses.patience_for(["./client", "polls.py", "/tmp/1"]) is None
 
 
 @pytest.mark.parametrize(

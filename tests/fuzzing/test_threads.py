@@ -21,6 +21,7 @@ import trio
 from harness.waiting import DEADLINE
 from votequorum_ipc import CsError, Quorum, blocking, cluster_status, run_while_quorate
 from votequorum_ipc.fuzzing import check_application, threads, virtual_loop, virtual_time
+from votequorum_ipc.fuzzing.memory import process_memory
 from votequorum_ipc.qdevice import Lease, run_qdevice
 from votequorum_ipc.strategies import Happening
 from votequorum_ipc.testing import DeviceConfig, configuration
@@ -320,7 +321,7 @@ async def abandon_trio_thread(function):
 def short_limits(monkeypatch):
     monkeypatch.setattr(virtual_loop, "_MAX_BACKGROUND_TIME", 0)
     monkeypatch.setattr(virtual_loop, "_MAX_THREAD_TIME", 0.5)
-    monkeypatch.setattr(threads, "_endless_jobs", set())
+    monkeypatch.setattr(process_memory, "endless_jobs", set())
 
 
 @pytest.mark.usefixtures("short_limits")

@@ -16,6 +16,7 @@ from hypothesis import strategies as st
 from harness.waiting import DEADLINE
 from votequorum_ipc.addresses import locate
 from votequorum_ipc.fuzzing import check_client, check_server, hostile_server, server_turns, serving, turns
+from votequorum_ipc.fuzzing.memory import process_memory
 from votequorum_ipc.fuzzing.server_runs import ServerCheck
 from votequorum_ipc.fuzzing.turns import turn_at
 from votequorum_ipc.strategies import ServerScript
@@ -388,7 +389,7 @@ def test_trial_exceeds_no_deadline(shop, monkeypatch):
 
     monkeypatch.setattr(server_turns, "is_reserved", lambda name: name.endswith("cpg"))
     monkeypatch.setattr(server_turns, "services_at", lambda _: ["cpg"])
-    monkeypatch.setattr(server_turns, "_passed_trials", set())
+    monkeypatch.setattr(process_memory, "passed_trials", set())
     monkeypatch.setattr(ServerCheck, "can_serve", can_serve)
     monkeypatch.setattr(
         server_turns, "time", types.SimpleNamespace(monotonic=lambda: elapsed, sleep=lambda _: None)

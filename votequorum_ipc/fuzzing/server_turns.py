@@ -16,15 +16,13 @@ from typing import Final
 from ..addresses import KNOWN_SERVICES
 from ..strategies.steps import Connect, Step
 from .command import services_at
+from .memory import process_memory
 from .runs import extend_deadlines
 from .server_runs import ServerCheck
 from .turns import is_reserved, possible_services, turn_at
 
 _STARTUP_TIME: Final = 1.0
 """Seconds that we allow a server for opening its other sockets after the first."""
-
-_passed_trials: Final[set[tuple[str, str, frozenset[str]]]] = set()
-"""The command, the address and the other tests' services of each trial run that has passed."""
 
 
 @contextlib.contextmanager
@@ -49,7 +47,7 @@ def _works_without(taken: frozenset[str], server: ServerCheck, used: set[str], s
     """Try the server beside other tests. Like the wait that it replaces, this counts toward no deadline."""
     address = os.fspath(server.address)
     trial = (repr(server.command), address, taken)
-    if trial in _passed_trials:
+    if trial in process_memory.passed_trials:
         return True
 
     def are_occupied() -> bool:
@@ -59,6 +57,6 @@ def _works_without(taken: frozenset[str], server: ServerCheck, used: set[str], s
     start = time.monotonic()
     time.sleep(_STARTUP_TIME)  # The other server may have just started.
     if are_occupied() and server.can_serve(used, steps, after=_STARTUP_TIME) and are_occupied():
-        _passed_trials.add(trial)
+        process_memory.passed_trials.add(trial)
     extend_deadlines(time.monotonic() - start)
-    return trial in _passed_trials
+    return trial in process_memory.passed_trials

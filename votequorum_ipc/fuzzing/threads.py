@@ -27,6 +27,8 @@ from typing import Final, NamedTuple
 
 import trio
 
+from .memory import process_memory
+
 POLL_INTERVAL: Final = 0.001
 """The delay between two looks at the threads, in real seconds."""
 
@@ -56,9 +58,6 @@ _EXECUTOR_LOOP: Final = ("concurrent.futures.thread", "_worker")
 
 _Stack = list[FrameType]
 """The frames of a thread, from the outermost to the innermost."""
-
-_endless_jobs: Final[set[Hashable]] = set()
-"""The signatures of the detached jobs that any run has given up on. A test has hundreds of similar runs."""
 
 
 class _Activity(NamedTuple):
@@ -132,7 +131,7 @@ class ThreadMonitor(trio.abc.Instrument):
     def are_jobs_endless(self) -> bool:
         """Return whether all working threads run jobs like those that an earlier run has given up on."""
         signatures = {_signature(thread, stack) for thread, stack in self.working().items()}
-        return bool(signatures) and signatures <= _endless_jobs
+        return bool(signatures) and signatures <= process_memory.endless_jobs
 
     def ignore_detached(self) -> list[threading.Thread]:
         """Return the threads that are working on detached jobs. If there are any, stop watching such jobs.
@@ -143,7 +142,7 @@ class ThreadMonitor(trio.abc.Instrument):
         for thread, stack in self.working().items():
             if _is_detached(thread, stack):
                 threads.append(thread)
-                _endless_jobs.add(_signature(thread, stack))
+                process_memory.endless_jobs.add(_signature(thread, stack))
                 self._ignores_detached = True
         return threads
 

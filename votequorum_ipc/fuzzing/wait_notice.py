@@ -10,18 +10,16 @@ import os
 from typing import Final
 
 from .._util.printing import printable
+from .memory import process_memory
 from .processes import describe_process
 
 NOTICE_DELAY: Final = 5.0
 """Seconds that a test waits before it shows the notice."""
 
-_shown: Final[set[tuple[int, str]]] = set()
-"""The process and the address of each notice so far."""
-
 
 def show_wait_notice(pid: int, address: str) -> None:
     """Name the process that is using an address, once. Do nothing unless we are in the foreground."""
-    if (pid, address) in _shown:
+    if (pid, address) in process_memory.wait_notices:
         return
     notice = f"\nvotequorum_ipc: waiting for {describe_process(pid)} to release {printable(address)}\n"
     with contextlib.suppress(OSError):
@@ -30,6 +28,6 @@ def show_wait_notice(pid: int, address: str) -> None:
             # With `stty tostop`, writing would stop a background job.
             if os.tcgetpgrp(terminal) == os.getpgrp():
                 os.write(terminal, os.fsencode(notice))
-                _shown.add((pid, address))
+                process_memory.wait_notices.add((pid, address))
         finally:
             os.close(terminal)
