@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 
 from fuzz.findings import findings
-from fuzz.findings.corosync_3_1_7 import truncated_file_twice
+from fuzz.findings.corosync_3_1_7 import device_name_without_nul, truncated_file_twice
 from fuzz.targets import corosync
 from fuzz.targets.corosync import Corosync, Died, Hung, Refused
 from harness import installation
@@ -83,6 +83,13 @@ def test_reproducer_has_documented_outcome(
     if failure is None and name == "answer_to_another_client":
         pytest.xfail("the reproducer must win a race against the daemon, and lost it in every attempt")
     assert isinstance(failure, OUTCOMES[finding.OUTCOME]), failure
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("transport", ["shm", "socket"])
+def test_update_to_unterminated_name(start_daemon, transport):
+    session = Corosync(start_daemon(Config(transport=transport)))
+    assert isinstance(session.run_steps(device_name_without_nul.UPDATE_STEPS), Died)
 
 
 def has_sanitizers(daemon: Daemon) -> bool:
