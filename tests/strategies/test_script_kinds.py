@@ -242,6 +242,28 @@ def test_cpg_lists_fit_the_arrays_of_libcpg():
         assert all(len(change.get(name, ())) <= 128 for name in ("left_list", "joined_list"))
 
 
+def false_counts(script):
+    key = (Lie.COUNT, "view_list_entries")
+    return [change[key] for change in all_changes([script]) if key in change]
+
+
+def test_false_counts_fit_the_buffer_of_libquorum():
+    """The buffer has at least 64 KiB, and a node id takes 4 bytes. An array for 384 nodes must overflow."""
+    scripts = server_scripts("shm", services="quorum", messages="notification event", damage=False)
+    counts = [count for script in sample(scripts, 60) for count in false_counts(script)]
+    assert 384 < max(counts) < 16_000
+
+
+def test_damaging_scripts_have_extreme_counts():
+    scripts = server_scripts("shm", services="quorum", messages="notification event")
+    assert not missing_kinds(scripts, {"extreme": lambda count: count >= 2**31}, parts=false_counts)
+
+
+def test_intact_scripts_have_unknown_events():
+    kinds = {"unknown": shaped(SendEvent, message=shaped(AlmostValid, lie=Lie.ID))}
+    assert not missing_kinds(server_scripts("shm", services="quorum", damage=False), kinds, parts=actions)
+
+
 def test_context_is_never_changed():
     """It may be a pointer of the client's."""
     names = ["status response", "expectedvotes_notification event"]

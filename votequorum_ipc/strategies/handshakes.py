@@ -31,7 +31,7 @@ from .actions import Fault
 from .actions import Reply as Reply
 from .actions import Say as Say
 from .actions import SendEvent as SendEvent
-from .c_libraries import trusts_lengths
+from .c_libraries import trusts_lengths, with_unknown_id
 from .combinators import as_tuples, independent, named, weighted
 from .faults import fault_lists
 from .messages import AlmostValid, Frame, arbitrary, frames_among, frames_of, layouts, with_mutation
@@ -150,7 +150,7 @@ def server_scripts(
     events = _selected(declarations, Kind.EVENT, names)
     # With the socket transport, libqb writes a long response past the end of the client's buffer.
     max_items = MAX_ITEMS if damage or transport == "shm" else FEW_ITEMS
-    faults = fault_lists(declarations, responses + events, recorded, max_items)
+    faults = fault_lists(declarations, responses + events, recorded, max_items, damage=damage)
     healthy = scripts(
         healthy=st.just(True),
         nodes=st.sampled_from(_CLUSTER_SIZES),
@@ -163,8 +163,9 @@ def server_scripts(
             return independent(healthy)
         errors = st.sampled_from([-errno.EACCES, -errno.EAGAIN, -errno.ENOMEM])
         actions = _intact_actions(
-            _frames([pair for pair in responses if not trusts_lengths(pair[0])], max_items),
-            _frames([pair for pair in events if not trusts_lengths(pair[0])], max_items),
+            [pair for pair in responses if not trusts_lengths(pair[0])],
+            [pair for pair in events if not trusts_lengths(pair[0])],
+            max_items,
         )
         action_lists = as_tuples(st.lists(actions, min_size=1, max_size=_MAX_ACTIONS))
         mixed = weighted(
@@ -218,7 +219,9 @@ def _frames(pairs: list[tuple[ServiceMessages, Layout]], max_items: int) -> st.S
 
 
 def _intact_actions(
-    responses: st.SearchStrategy[Frame] | None, events: st.SearchStrategy[Frame] | None
+    responses: list[tuple[ServiceMessages, Layout]],
+    events: list[tuple[ServiceMessages, Layout]],
+    max_items: int,
 ) -> st.SearchStrategy[Action]:
     # With these actions, every response still matches its request. We use ANSWER_LAST instead of CLOSE,
     # because it is faster. A libqb client sees the same error either way, but it takes two seconds to notice
@@ -230,13 +233,23 @@ def _intact_actions(
         (1, st.just(Act.FLOW_CONTROL)),
     )
     choices: list[tuple[int, st.SearchStrategy[Action]]] = [(1, acts)]
-    if responses is not None:
-        mutated = named("response", with_mutation(responses)).filter(_keeps_length)
-        choices.append((2, st.builds(Reply, weighted((1, responses), (2, mutated)))))
-    if events is not None:
-        mutated = named("event", with_mutation(events)).filter(_keeps_length)
-        choices.append((2, st.builds(SendEvent, weighted((1, events), (2, mutated)))))
+    if responses:
+        frames = frames_among(responses, max_items)
+        choices.append((2, st.builds(Reply, _valid_or_mutated("response", frames))))
+    if declared := [pair for pair in events if not is_built_in(pair[0])]:
+        frames = frames_among(declared, max_items)
+        choices.append((2, st.builds(SendEvent, _valid_or_mutated("event", frames))))
+    if built_in := [pair for pair in events if is_built_in(pair[0])]:
+        # An action knows neither the connection's service nor the client's context, so a callback would get
+        # an arbitrary count and pointer. Faults send the known events instead.
+        frames = frames_among(built_in, max_items)
+        choices.append((1, st.builds(SendEvent, with_unknown_id(frames))))
     return weighted(*choices)
+
+
+def _valid_or_mutated(name: str, frames: st.SearchStrategy[Frame]) -> st.SearchStrategy[Frame | AlmostValid]:
+    mutated = named(name, with_mutation(frames)).filter(_keeps_length)
+    return weighted((1, frames), (2, mutated))
 
 
 def _keeps_length(message: AlmostValid) -> bool:
