@@ -80,3 +80,13 @@ def test_fuzzed_server_may_have_any_socket_name(services) -> None:
         socket.socket(socket.AF_UNIX) as client,
     ):
         assert client.connect_ex(abstract(f"{NAME}-shop")) == 0
+
+
+def test_only_own_blackbox_is_removed(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(command, "SHM_DIRECTORY", tmp_path)
+    with serving(program(""), f"@{NAME}") as process:
+        (tmp_path / f"qb-my-server-{process.pid}-blackbox-header").touch()
+        (tmp_path / f"qb-my-server-{process.pid}-blackbox-data").touch()
+        other = tmp_path / f"qb-my-server-1{process.pid}-blackbox-data"
+        other.touch()
+    assert list(tmp_path.iterdir()) == [other]
