@@ -89,7 +89,8 @@ def test_reproducer_has_documented_outcome(
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 def test_update_to_unterminated_name(start_daemon, transport):
     session = Corosync(start_daemon(Config(transport=transport)))
-    assert isinstance(session.run_steps(device_name_without_nul.UPDATE_STEPS), Died)
+    eventually(lambda: session.run_steps(device_name_without_nul.UPDATE_STEPS))
+    assert "qdevice_reconfigure: Assertion" in session.daemon.log_tail(5)
 
 
 def has_sanitizers(daemon: Daemon) -> bool:

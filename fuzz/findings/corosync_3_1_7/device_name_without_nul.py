@@ -8,7 +8,7 @@ Log: votequorum.c: votequorum_exec_send_qdevice_reg: Assertion
 `strlen(qdevice_name_req) < sizeof(req_exec_quorum_qdevice_reg.qdevice_name)' failed.
 
 `UPDATE_STEPS` rename a registered device to such a name, which fails a similar assertion in
-votequorum_exec_send_qdevice_reconfigure.
+votequorum_exec_send_qdevice_reconfigure. The update can overtake the registration; if so, repeat the steps.
 """
 
 from __future__ import annotations
