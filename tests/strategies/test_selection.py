@@ -1,10 +1,10 @@
-"""`valid` and `frames` select messages by name or by layout."""
+"""`valid`, `almost_valid` and `frames` select messages by name or by layout."""
 
 import pytest
 
 from tests.strategies.sampling import sample
-from votequorum_ipc.strategies import Frame, frames, valid
-from votequorum_ipc.wire import ServiceMessages, quorum, votequorum
+from votequorum_ipc.strategies import Frame, almost_valid, frames, valid
+from votequorum_ipc.wire import Kind, ServiceMessages, quorum, votequorum
 
 KIOSK = ServiceMessages("kiosk")
 ORDER = KIOSK.request("order", 1)
@@ -35,3 +35,33 @@ def test_layout_among_names(collect):
 def test_layout_needs_its_service(services, layout):
     with pytest.raises(ValueError, match="add its service"):
         valid(services=services, messages=[layout, "getinfo request"])
+
+
+@pytest.mark.parametrize(
+    ("positional", "selection", "expected"),
+    [
+        ([], {"services": KIOSK}, {ORDER}),
+        ([], {"messages": ["getinfo request"]}, {votequorum.GETINFO}),
+        (
+            [],
+            {"kinds": [Kind.EVENT], "messages": [quorum.GETTYPE, quorum.NOTIFICATION]},
+            {quorum.NOTIFICATION},
+        ),
+        (["quorum"], {"messages": ["trackstart request"]}, {quorum.TRACKSTART}),
+    ],
+    ids=["services", "messages", "kinds", "positional service"],
+)
+def test_almost_valid_selection(positional, selection, expected):
+    drawn = sample(almost_valid(*positional, **selection), 25)
+    assert {value.layout for value in drawn} == expected
+
+
+@pytest.mark.parametrize("argument", ["services", "kinds", "messages"])
+def test_strategy_rejects_selection(argument):
+    with pytest.raises(TypeError, match="pass them to valid"):
+        almost_valid(valid(), **{argument: []})
+
+
+def test_services_given_twice():
+    with pytest.raises(TypeError, match="given twice"):
+        almost_valid("quorum", services="cmap")

@@ -280,15 +280,35 @@ def as_frames(
     return fields.map(lambda values: Frame(service, message, values))  # type: ignore[arg-type]
 
 
-def almost_valid(frame: st.SearchStrategy[Frame] | Services | None = None) -> st.SearchStrategy[AlmostValid]:
+def almost_valid(
+    frame: st.SearchStrategy[Frame] | Services | None = None,
+    *,
+    services: Services | None = None,
+    kinds: Collection[Kind] | None = None,
+    messages: Collection[str | Layout] | Layout | None = None,
+) -> st.SearchStrategy[AlmostValid]:
     """Generate messages with exactly one mutation.
 
     Args:
-        frame: A strategy that generates the messages to mutate. You can also pass one or more services, as
-            you would to `valid`. By default, all of corosync's messages are used.
+        frame: A strategy that generates the messages to mutate, such as `valid(conforming=True)`. You can
+            also pass the services here. By default, all of corosync's messages are used.
+        services: The services whose messages to mutate, as in `valid`.
+        kinds: Which kinds of message to mutate, as in `valid`.
+        messages: Only mutate these messages, as in `valid`.
+
+    Raises:
+        ValueError: If a name is unknown, or no message matches.
+        TypeError: If a strategy is combined with another argument, or the services are given twice.
     """
-    if not isinstance(frame, st.SearchStrategy):
-        frame = valid(services=frame)
+    if isinstance(frame, st.SearchStrategy):
+        if services is not None or kinds is not None or messages is not None:
+            raise TypeError("services, kinds and messages can't filter a strategy; pass them to valid()")
+    elif frame is None:
+        frame = valid(services=services, kinds=kinds, messages=messages)
+    elif services is None:
+        frame = valid(services=frame, kinds=kinds, messages=messages)
+    else:
+        raise TypeError("the services are given twice, as the first argument and as services=")
     # hypothesis's near-copies of an example almost always repeat its mutation.
     return without_copies(with_mutation(frame))
 

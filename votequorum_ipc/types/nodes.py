@@ -91,6 +91,11 @@ class NodeInfo(NamedTuple):
     qdevice_name: str
 
     @property
+    def nodeid(self) -> int:
+        """The same as `node_id`."""
+        return self.node_id
+
+    @property
     def quorate(self) -> bool:
         """Whether the responding node is quorate (`InfoFlags.QUORATE`)."""
         return InfoFlags.QUORATE in self.flags
