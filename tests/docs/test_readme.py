@@ -15,7 +15,7 @@ from harness.markdown import code_blocks
 from tests.samples import run_pytest, run_python
 
 TEXT = (ROOT / "README.md").read_text()
-CLIENT, _, _, PROPERTY = code_blocks(TEXT, "python")
+CLIENT, *_, PROPERTY = code_blocks(TEXT, "python")
 
 
 def test_quickstart_on_real_corosync(shm_daemon: Daemon) -> None:
