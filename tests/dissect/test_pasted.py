@@ -1,6 +1,7 @@
 """Tests for extracting bytes from pasted text, and for the errors reported when the text is malformed."""
 
 import contextlib
+import pprint
 import re
 import textwrap
 import tracemalloc
@@ -113,6 +114,47 @@ def test_dump_formats_are_parsed(text):
     assert [found.data for found in pasted(text)] == [REQUEST]
 
 
+def byte_strings(data, line):
+    """Split `data` into literals of four bytes, and put each into the template `line`."""
+    return "".join(line.format(data[start : start + 4]) for start in range(0, len(data), 4))
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "{}\n",
+        "    {}\r\n",
+        "{}  # the node's id\n",
+        "# id\n{}\n\n",
+        "{} \\\n",
+        "{} +\n",
+        "+ {}\n",
+        "... {}\n",
+        "> {}\n",
+    ],
+)
+@pytest.mark.parametrize("statement", ["{}", "FRAME = (\n{})"])
+def test_adjacent_byte_strings(statement, line):
+    text = statement.format(byte_strings(REQUEST, line))
+    assert [found.data for found in pasted(text)] == [REQUEST]
+
+
+@given(st.binary(min_size=16) | st.text("b'\"#,) \\\0", min_size=16).map(str.encode))
+def test_pprint_of_any_bytes(data):
+    assert [found.data for found in pasted(pprint.pformat(data, width=20))] == [data]
+
+
+@pytest.mark.parametrize("frames", [[REQUEST, SETVOTES], {"poll": REQUEST, "votes": SETVOTES}])
+def test_pprint_of_several_frames(frames):
+    assert [found.data for found in pasted(pprint.pformat(frames))] == [REQUEST, SETVOTES]
+
+
+@pytest.mark.parametrize("first", [REQUEST, REQUEST[:20]], ids=["complete", "truncated"])
+def test_one_byte_string_per_line(first):
+    found = pasted(f"{first}\nb'1'\n{SETVOTES}\n")
+    assert [(each.line, each.data) for each in found] == [(1, first), (3, SETVOTES)]
+
+
 GDB = {
     "x/24xb": """\
 0x4020 <buf>:\t0x02\t0x00\t0x00\t0x00\t0x00\t0x00\t0x00\t0x00
@@ -202,6 +244,18 @@ def test_hexdump_asterisk_expands_to_repeated_rows(form, size):
     data = REQUEST[:32] + bytes(288)
     rows = [form.format(start, data[start:][:16].hex(" ")) for start in (0, 16, 32)]
     assert [found.data for found in pasted("\n".join([*rows, "*", size.format(320)]))] == [data]
+
+
+@pytest.mark.parametrize("rows", [4, 6], ids=["last", "inside"])
+def test_asterisk_without_offsets(rows):
+    lines = re.sub(r"(?m)^\d+", "", OD).splitlines()[:rows]
+    with pytest.raises(MessageError, match=r"line 4: '\*' .* -v"):
+        pasted("\n".join(lines))
+
+
+def test_asterisk_in_comment_is_skipped():
+    comment = "/* setvotes\n *\n */\n"
+    assert [found.data for found in pasted(f"{comment}{SETVOTES.hex()}\n{comment}")] == [SETVOTES]
 
 
 def test_ascii_column_is_not_parsed_as_hex():

@@ -75,6 +75,8 @@ class _DumpParser:
         """The row to repeat, if the previous line was `*`."""
         self._is_delimited = False
         """Whether the previous line had colons or dashes between its bytes."""
+        self._is_plain_hex = False
+        """Whether the previous line had bytes, and belonged to a dump without offsets."""
         self._number = 0
         self._budget = RepeatBudget()
 
@@ -82,6 +84,11 @@ class _DumpParser:
         self._number = number
         line = _strip_prefixes(line)
         if line == "*":
+            if self._is_plain_hex:
+                raise line_error(
+                    number,
+                    "'*' hides an unknown number of repeated rows; pass -v to od or hexdump",
+                )
             self._repeated_row = bytes(self._data[-_BYTES_PER_ROW:])
             return
         row = self._parse_row(line)
@@ -91,6 +98,7 @@ class _DumpParser:
         if row.data and not self._data:
             self.dumps[number] = self._data
         self._data += row.data
+        self._is_plain_hex = bool(row.data) and self._base is None
         self._repeated_row = b""
         if is_final_offset:
             self._start_dump(0)

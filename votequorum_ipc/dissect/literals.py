@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import re
 from collections.abc import Iterator
-from typing import Final
+from typing import Final, NamedTuple
 
 from ..errors import MessageError
 from .extracted import GDB_TRUNCATED, Pasted, RepeatBudget, declared_size, iter_lines, line_error
@@ -43,41 +43,104 @@ _STRING_CHUNK: Final = {
 _GDB_STRING_START: Final = re.compile(r"""[\s>]*\$\d+ = (?=["'])""")
 _GDB_REPEATS: Final = re.compile(r" <repeats (\d{1,10}) times>")
 
+# What Python code has around the parts of a long byte string, including prompts and email quoting.
+_NEXT_PART: Final = re.compile(r"""[\s>.+]*b["']""", re.IGNORECASE)
+_BETWEEN_PARTS: Final = re.compile(r"[\s>.+\\]*(?:#|$)")
+_EXPRESSION_END: Final = re.compile(r"[\s>.]*[,)\]}]")
+
+
+class _Line(NamedTuple):
+    text: str
+    found: Pasted
+    rest: str
+    """The text after the last C or Python literal, or the whole line if it has none."""
+
+
+class _AdjacentLiterals:
+    """Byte strings on consecutive lines, which are either the parts of one string or separate messages."""
+
+    def __init__(self) -> None:
+        self._first_line = 0
+        self._data = bytearray()
+        self._separate: list[Pasted] = []
+
+    def add(self, found: Pasted) -> None:
+        if not self._data:
+            self._first_line = found.line
+        self._data += found.data
+        if len(found.data) >= _MIN_MESSAGE_SIZE:
+            self._separate.append(found)
+
+    def finish(self, following_text: str) -> list[Pasted]:
+        """Join the strings if they are inside brackets, as Python does, or if they add up to one message."""
+        if len(self._data) < _MIN_MESSAGE_SIZE:
+            return []
+        if _EXPRESSION_END.match(following_text) or declared_size(self._data) == len(self._data):
+            return [Pasted(self._first_line, bytes(self._data))]
+        return self._separate
+
 
 def parse_literals(text: str) -> Iterator[Pasted]:
-    """For each line that contains string literals, yield the bytes that those literals encode."""
+    """Yield the bytes of the literals in each line, or in the lines that a Python byte string spans."""
+    adjacent: _AdjacentLiterals | None = None
+    for line in _parse_lines(text):
+        if adjacent and not _NEXT_PART.match(line.text):
+            yield from adjacent.finish(line.text)
+            adjacent = None
+        has_literal = line.rest != line.text
+        may_continue = has_literal and _BETWEEN_PARTS.match(line.rest)
+        if may_continue and not adjacent:
+            adjacent = _AdjacentLiterals()
+        if adjacent:
+            adjacent.add(line.found)
+            if not may_continue:
+                yield from adjacent.finish(line.rest)
+                adjacent = None
+        elif len(line.found.data) >= _MIN_MESSAGE_SIZE:
+            yield line.found
+    if adjacent:
+        yield from adjacent.finish("")
+
+
+def _parse_lines(text: str) -> Iterator[_Line]:
+    """Parse each line, except for blank lines and comments without literals."""
     budget = RepeatBudget()
     sockets = Sockets()
     number = 1
     for joined_line in iter_lines(_WRAPPED_LINE_END.sub(rf"\1{_JOINED}", text)):
         line = without_socket_details(joined_line.replace(_JOINED, ""))
         transfer = sockets.read(line, _socket_address(line, number))
-        if '"' in line or "'" in line:
-            found = _parse_line(line, number, budget, transfer)
-            # Skip MSG_PEEK calls, because a later call reads the same data again.
-            if len(found.data) >= _MIN_MESSAGE_SIZE and "MSG_PEEK" not in line:
-                yield found
+        parsed = _parse_line(line, number, budget, transfer)
+        is_blank = not parsed.found.data and _BETWEEN_PARTS.match(line)
+        # Skip MSG_PEEK calls, because a later call reads the same data again.
+        if not is_blank and "MSG_PEEK" not in line:
+            yield parsed
         number += 1 + joined_line.count(_JOINED)
 
 
 def _socket_address(line: str, number: int) -> bytes:
     # A truncated address doesn't damage any message.
     with contextlib.suppress(MessageError):
-        return _concatenate(line, _ADDRESS_START, number)
+        address, _ = _concatenate(line, _ADDRESS_START, number)
+        return address
     return b""
 
 
-def _parse_line(line: str, number: int, budget: RepeatBudget, transfer: Transfer | None) -> Pasted:
+def _parse_line(line: str, number: int, budget: RepeatBudget, transfer: Transfer | None) -> _Line:
+    if '"' not in line and "'" not in line:
+        return _Line(line, Pasted(number, b""), line)
     gdb_value = _GDB_STRING_START.match(line)
     if gdb_value:
-        return Pasted(number, _parse_gdb_string(line, gdb_value.end(), number, budget))
+        data = _parse_gdb_string(line, gdb_value.end(), number, budget)
+        return _Line(line, Pasted(number, data), line)
     if transfer is not None:
-        return _parse_transfer(line, number, transfer)
-    return Pasted(number, _concatenate(line, _LITERAL_START, number))
+        return _Line(line, _parse_transfer(line, number, transfer), line)
+    data, end = _concatenate(line, _LITERAL_START, number)
+    return _Line(line, Pasted(number, data), line[end:])
 
 
 def _parse_transfer(line: str, number: int, transfer: Transfer) -> Pasted:
-    data = _concatenate(line, _SYSCALL_DATA_START, number)
+    data, _ = _concatenate(line, _SYSCALL_DATA_START, number)
     # Programs also talk to syslog and name services, and some print their output with writev().
     is_doubtful = transfer.service == OTHER or (transfer.service is None and transfer.syscall == "writev")
     if is_doubtful and declared_size(data) != len(data):
@@ -85,14 +148,17 @@ def _parse_transfer(line: str, number: int, transfer: Transfer) -> Pasted:
     return Pasted(number, data, transfer.syscall.startswith("recv"), transfer.service or None)
 
 
-def _concatenate(line: str, start_pattern: re.Pattern[str], number: int) -> bytes:
-    """Concatenate all literals in a line. `start_pattern` matches up to and including the opening quote."""
+def _concatenate(line: str, start_pattern: re.Pattern[str], number: int) -> tuple[bytes, int]:
+    """Concatenate all literals in a line. Return their bytes and the position after the last one.
+
+    `start_pattern` matches up to and including the opening quote.
+    """
     data = bytearray()
     position = 0
     while start := start_pattern.search(line, position):
         literal, position = _parse_literal(line, start.end() - 1, number)
         data += literal
-    return bytes(data)
+    return bytes(data), position
 
 
 def _parse_literal(line: str, start: int, number: int) -> tuple[bytes, int]:
