@@ -18,6 +18,7 @@ import pytest
 from harness.daemon import Daemon
 from harness.waiting import DEADLINE, eventually
 from votequorum_ipc.cli.cmap import TYPE_NAMES, value_json, value_text
+from votequorum_ipc.cmap import VALUE_MAXLEN
 
 from .command import COMMAND, ENVIRONMENT, Result, run_cli, start, votequorum_ipc
 
@@ -73,6 +74,24 @@ def test_set_command_matches_cmapctl(examples: Daemon, binary: str) -> None:
         done = ours(examples, "set", f"example.{name}", name, value)
         assert done.returncode == 0, done.stderr
     assert theirs(examples, "-b", "example.") == shown
+
+
+def test_largest_binary_value(examples: Daemon, tmp_path: Path) -> None:
+    file = tmp_path / "value"
+    file.write_bytes(b"x" * VALUE_MAXLEN)
+    assert ours(examples, "set", "example.bin", "bin", str(file)).returncode == 0
+    assert "x" * VALUE_MAXLEN in theirs(examples, "-b", "example.bin")
+
+
+def test_endless_binary_value(tmp_path: Path, unused_address: str) -> None:
+    """The pipe stays open, so the command must not wait for its end."""
+    pipe = tmp_path / "pipe"
+    os.mkfifo(pipe)
+    with pipe.open("r+b", buffering=0) as writer:
+        writer.write(bytes(VALUE_MAXLEN + 1))
+        result = run_cli("cmap", "set", "a.key", "bin", str(pipe), "--address", unused_address)
+    assert result.returncode == 1
+    assert f"at most {VALUE_MAXLEN} bytes" in result.stderr
 
 
 def test_get_and_list_commands_match_cmapctl(examples: Daemon) -> None:

@@ -16,7 +16,7 @@ from typing import Any, Final, TypeVar
 
 import click
 
-from ..cmap import Cmap
+from ..cmap import VALUE_MAXLEN, Cmap
 from ..errors import InvalidParam, NotExist
 from ..ipc import sibling
 from ..types import ALL_TRACK_TYPES, KeyChange, MapName, TrackType, TypedValue, Value, ValueType
@@ -25,6 +25,7 @@ from . import common
 from .common import (
     CommandGroup,
     exit_with_error,
+    fail,
     options,
     print_error,
     print_json_result,
@@ -192,6 +193,8 @@ def set_key(key: str, kind: str, text: str, yes: bool, target: _Target) -> None:
     """
     type_ = TYPE_NAMES[kind]
     value = _parse_value(type_, text)
+    if isinstance(value, bytes) and len(value) > VALUE_MAXLEN:
+        fail(InvalidParam(f"value must be at most {VALUE_MAXLEN} bytes"), as_json=target.as_json)
     if target.name == "cmap" and not yes:
         _confirm_live_keys([key], f"Set it to {printable(text)}?")
     target.run(lambda cmap: cmap.set(key, value, type_))
@@ -200,12 +203,16 @@ def set_key(key: str, kind: str, text: str, yes: bool, target: _Target) -> None:
 
 
 def _parse_value(kind: ValueType, text: str) -> Value:
-    """Convert the VALUE argument to `kind`, or raise `click.UsageError`."""
+    """Convert the VALUE argument to `kind`, or raise `click.UsageError`.
+
+    A file can be endless, so reading stops as soon as the value is too large.
+    """
     try:
         if kind is ValueType.BINARY:
             if text == "-":
-                return sys.stdin.buffer.read()
-            return Path(text).read_bytes()
+                return sys.stdin.buffer.read(VALUE_MAXLEN + 1)
+            with Path(text).open("rb") as file:
+                return file.read(VALUE_MAXLEN + 1)
         value: Value = text
         if kind in (ValueType.FLOAT, ValueType.DOUBLE):
             value = float(text)

@@ -49,7 +49,7 @@ def _parse_requirement(text: str) -> int | None:
 )
 @click.option(
     "--require",
-    metavar="ALL|ANY|N",
+    metavar="all|any|N",
     type=_parse_requirement,
     default="all",
     help="How many commands must succeed. Default: all.",

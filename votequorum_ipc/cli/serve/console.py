@@ -1,4 +1,4 @@
-"""The commands that `serve` reads from standard input. They include all of corosync-vqsim(8)'s commands.
+"""The commands that `serve` reads from standard input. They include most of corosync-vqsim(8)'s commands.
 
 An argument is a node (`1`), a list of nodes (`1,2`), or a partition followed by nodes (`1:3,4`). Partitions
 are numbered, and all nodes start in partition 0.
