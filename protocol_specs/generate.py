@@ -32,7 +32,9 @@ import construct as c
 
 from votequorum_ipc.addresses import KNOWN_SERVICES
 from votequorum_ipc.errors import CsErrorCode, error_from_errno
-from votequorum_ipc.wire import SERVICES, Kind, Layout
+from votequorum_ipc.types import PROCESSOR_COUNT_MAX
+from votequorum_ipc.wire import SERVICES, Kind, Layout, cfg, cpg
+from votequorum_ipc.wire.fields import CharArray
 from votequorum_ipc.wire.layout import REQUEST_HEADER, RESPONSE_HEADER
 from votequorum_ipc.wire.parts import dump, parts
 
@@ -52,6 +54,21 @@ _HEADERS: Final = {
     Kind.RESPONSE: c.Struct(*RESPONSE_HEADER),
     Kind.EVENT: c.Struct(*RESPONSE_HEADER),
 }
+
+_PARTLY_USED: Final = {
+    ("cpg", "membership response"): c.Struct(
+        *cpg.MEMBERSHIP_RESPONSE.construct.subcons[:-1],
+        "member_list" / c.Array(c.this.member_count, cpg.ADDRESS),
+        c.Padding((PROCESSOR_COUNT_MAX - c.this.member_count) * cpg.ADDRESS.sizeof()),
+    ),
+    ("cfg", "ringstatusget response"): c.Struct(
+        *cfg.RINGSTATUSGET_RESPONSE.construct.subcons[:-1],
+        c.Check(c.this.interface_count == 1),
+        "interface_name[0]" / CharArray(cfg.MAX_INTERFACES * cfg.INTERFACE_NAME_MAX_LEN),
+        "interface_status[0]" / CharArray(cfg.MAX_INTERFACES * cfg.INTERFACE_STATUS_MAX_LEN),
+    ),
+}
+"""Declarations that let a dump omit the unused entries of an array, which `wire` declares as plain bytes."""
 
 
 class MarkerError(Exception):
@@ -159,6 +176,8 @@ def _frame_dump(subject: str, old: str) -> Iterator[str]:
 def _declaration(service: str, message: str) -> c.Struct:
     if message == REFUSAL:
         return _HEADERS[Kind.RESPONSE]
+    if (service, message) in _PARTLY_USED:
+        return _PARTLY_USED[service, message]
     return STRUCTURES.get(message) or _layout(service, message).construct
 
 

@@ -46,6 +46,12 @@ def test_outdated_spec_page_is_regenerated(tmp_path: Path, monkeypatch: pytest.M
     generate.main(["--check"])
 
 
+def test_dump_omits_unused_members() -> None:
+    text = regenerate("<!-- frame: cpg / membership response / one member -->\n<!-- /frame -->")
+    assert "member_list[0].nodeid = 1" in text
+    assert "0038  … 9192 unused bytes\n```" in text
+
+
 def test_undocumented_field_is_detected() -> None:
     block = "<!-- layout: quorum / getquorate response -->\n{}<!-- /layout -->"
     assert "if so" in regenerate(block.format("| | | `quorate` | if so |\n"))
