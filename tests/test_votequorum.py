@@ -126,6 +126,13 @@ async def test_getinfo_of_other_node():
     assert (info.total_votes, info.quorum, info.highest_expected) == (8, 7, 12)
 
 
+async def test_nodeid_is_only_an_alias(cluster):
+    vq = await cluster.connect(2)
+    info = await vq.getinfo(3)
+    assert info.nodeid == 3
+    assert "nodeid" not in votequorum_ipc.as_dict(info)
+
+
 async def test_getinfo_without_quorum(cluster):
     cluster.kill(1, 3)
     vq = await cluster.connect(2)
@@ -189,6 +196,13 @@ async def test_getinfo_all_with_context_sends_state(cluster, context):
     assert [event.context for event in delivered(vq)] == [context, context]
     cluster.kill(3)
     assert delivered(vq) == []
+
+
+@pytest.mark.filterwarnings("error")
+async def test_iteration_after_getinfo_all(cluster):
+    vq = await cluster.connect(2)
+    await vq.getinfo_all([3], context=7)
+    assert (await anext(vq.events())).context == 7
 
 
 async def test_getinfo_all_tracks_after_first_node(cluster, monkeypatch):

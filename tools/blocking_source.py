@@ -60,6 +60,8 @@ from .handle import Handle
 class {name}({base}):
     """The blocking, thread-safe version of `votequorum_ipc.{name}`.
 
+{textwrap.indent(_events_paragraph(cls), "    ")}
+
     Every method that waits takes a `timeout` in seconds, and raises `Timeout` when it expires.
     """
 
@@ -67,6 +69,13 @@ class {name}({base}):
 
 {textwrap.indent(members, "    ")}
 '''
+
+
+def _events_paragraph(cls: ast.ClassDef) -> str:
+    for paragraph in (ast.get_docstring(cls) or "").split("\n\n"):
+        if paragraph.startswith("The events are "):
+            return paragraph
+    raise ValueError(f"the docstring of {cls.name} needs a paragraph that starts with 'The events are'")
 
 
 def _imports(tree: ast.Module, module: str) -> Iterator[str]:

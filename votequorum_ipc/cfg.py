@@ -86,6 +86,8 @@ _HINTS: Final = {
 class Cfg(Handle[ShutdownNotification]):
     """A connection to the local daemon's cfg service.
 
+    The events are of type `ShutdownNotification`. Call `trackstart` to receive them.
+
     Concurrency, cancellation and the common errors are the same as for `Votequorum`. Calls that were added in
     corosync 3 raise `NotSupported` on corosync 2.x. To check the version and to read reload errors, the
     handle also keeps a connection to cmap, which is opened and closed together with it.

@@ -102,6 +102,8 @@ class _ListedKeys(list[str]):
 class Cmap(Handle[KeyChange]):
     """A connection to the local daemon's cmap service.
 
+    The events are of type `KeyChange`. Call `track_add` to receive them.
+
     Concurrency, cancellation and the common errors are the same as for `Votequorum`. Calls block while the
     cluster is synchronizing. Calls that change a key or a tracker take effect in the order in which they
     began, and wait for earlier calls of `keys` and `items` to list the keys. A read sees earlier changes to

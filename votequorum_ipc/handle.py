@@ -44,6 +44,7 @@ if TYPE_CHECKING:
 EventT = TypeVar("EventT")
 ItemT = TypeVar("ItemT")
 ResponseT = TypeVar("ResponseT")
+_HandleT = TypeVar("_HandleT", bound="Handle[Any]")
 
 
 _ITERATION_BATCH_SIZE: Final = 32
@@ -187,7 +188,8 @@ class Handle(Generic[EventT]):
         else:
             await checkpoint_after_close()
 
-    async def __aenter__(self) -> Self:
+    # jedi takes `Self` to mean this base class, so editors wouldn't offer the client's own methods.
+    async def __aenter__(self: _HandleT) -> _HandleT:
         return self
 
     async def __aexit__(self, *exc_info: object) -> None:
@@ -213,9 +215,12 @@ class Handle(Generic[EventT]):
     def events(self) -> _EventIterator[EventT]:
         """Return an endless iterator over the events, in order. `async for event in handle` is equivalent.
 
+        Nothing arrives before you subscribe with `trackstart`, or with `track_add` for `Cmap`. For `Cpg`,
+        the events of a group start with `join`. `Votequorum`, `Quorum` and `Cmap` warn if you iterate
+        before subscribing.
+
         If several tasks iterate over the same handle, each event goes to only one of them. If every task
-        needs to see every event, give each task its own handle. Iterating before `trackstart` emits a
-        warning, because no event would ever arrive.
+        needs to see every event, give each task its own handle.
 
         The iterator works with `contextlib.aclosing`. Its `aclose` method has no effect: the handle stays
         open and keeps its unread events, and the iterator can still be used.
@@ -236,8 +241,8 @@ class Handle(Generic[EventT]):
     async def next_event(self) -> EventT:
         """Wait for the next event. Raises the same errors as `events`.
 
-        Unlike `events`, this doesn't warn if you haven't called `trackstart`, or if several tasks are waiting
-        for events.
+        Unlike `events`, this doesn't warn if you haven't subscribed, or if several tasks are waiting for
+        events.
         """
         # Checkpoint before taking the event from the queue, so that the event isn't lost if we're cancelled.
         await self._connection.wait_for_news()
@@ -299,7 +304,10 @@ class Handle(Generic[EventT]):
         self._connection._put_back_event(message)
 
     async def dispatch(self, flags: DispatchFlags = DispatchFlags.BLOCKING) -> None:
-        """Pass incoming events to their callbacks, like `votequorum_dispatch` and `quorum_dispatch`.
+        """Pass incoming events to their callbacks, like the C library's `*_dispatch` function.
+
+        Nothing arrives before you subscribe with `trackstart`, or with `track_add` for `Cmap`. For `Cpg`,
+        the events of a group start with `join`.
 
         Callbacks run one at a time. If a callback returns a coroutine or a future, this method awaits it
         before it dispatches the next event. It doesn't wait for a task, such as the result of asyncio's
@@ -385,7 +393,7 @@ class Handle(Generic[EventT]):
         self._is_iterated = True
 
     def fileno(self) -> int:
-        """Return a file descriptor that is readable while an event is pending, like `votequorum_fd_get`.
+        """Return a file descriptor that is readable while an event is pending, like C's `*_fd_get`.
 
         This is for integration with other event loops. When it is readable, call `dispatch` with ALL or
         ONE_NONBLOCKING. It is also readable after the daemon has disconnected, and may be spuriously readable

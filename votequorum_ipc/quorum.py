@@ -40,6 +40,10 @@ _HINTS: Final = {
 class Quorum(Handle[QuorumEvent]):
     """A connection to the local daemon's quorum service.
 
+    The events are `QuorumNodelistNotification` and `QuorumV1Notification`, or only `QuorumV0Notification`
+    with `model=0`. Call `trackstart` to receive them. This client never yields a `QuorumNotification`, which
+    belongs to `Votequorum`.
+
     Any number of tasks may use a handle concurrently, and a cancelled call leaves it usable. Besides the
     errors listed for each method, any call can raise `Library` if the connection is lost, `BadHandle` if the
     handle has been finalized, and `MessageError` if a response is malformed.
@@ -148,6 +152,8 @@ class Quorum(Handle[QuorumEvent]):
 
     async def trackstart(self, flags: TrackFlags = TrackFlags.CHANGES) -> None:
         """Subscribe to events (quorum_trackstart(3)).
+
+        Like `getquorate`, this call can block while the cluster is synchronizing after a membership change.
 
         Args:
             flags: With CURRENT or CHANGES, the daemon first sends the current state: a node list (model 1

@@ -96,6 +96,9 @@ class Votequorum(Handle[VotequorumEvent]):
         print(info.total_votes, info.quorum, InfoFlags.QUORATE in info.flags)
     ```
 
+    The events are `NodelistNotification`, `QuorumNotification`, `ExpectedVotesNotification` and
+    `QdeviceExtraInfoNotification`. Call `trackstart` to receive them.
+
     Any number of tasks may use a handle concurrently, and a cancelled call leaves it usable. Besides the
     errors listed for each method, any call can raise `Library` if the connection is lost, `TryAgain` if the
     daemon is busy, `BadHandle` if the handle has been finalized, and `MessageError` if a response is
@@ -181,6 +184,7 @@ class Votequorum(Handle[VotequorumEvent]):
                 wire.TRACKSTART, wire.STATUS_RESPONSE, context=context, track_flags=TrackFlags.CURRENT
             )
             calls.insert(1, track)
+            self._events_started = True
             responses = await self._call_all(calls)
             del responses[calls.index(track)]
         return [each if isinstance(each, CsError) else _node_info(each) for each in responses]
@@ -248,7 +252,8 @@ class Votequorum(Handle[VotequorumEvent]):
     async def qdevice_register(self, name: str) -> None:
         """Register a quorum device on this node (votequorum_qdevice_register(3)).
 
-        Returns once the cluster has confirmed the registration. Registering the same name again is allowed.
+        Returns once the cluster has confirmed the registration. Later calls on this handle wait until then,
+        even if this call is cancelled or times out. Registering the same name again is allowed.
         `votequorum_ipc.qdevice.run_qdevice` handles registration and polling for you.
 
         Args:

@@ -21,7 +21,7 @@ from votequorum_ipc.types import QuorumEvent, VotequorumEvent
 
 EXAMPLE = ROOT / "examples" / "votequorum_client.py"
 PAGE = (ROOT / "docs" / "library" / "use-the-client.md").read_text()
-NAMES = ["query", "events", "failures", "vote", "callbacks"]
+NAMES = ["query", "events", "failures", "vote", "callbacks", "quorum"]
 PROGRAMS = dict(zip(NAMES, programs_with_output(PAGE), strict=True))
 """Each program with its output. test_examples.py runs them unchanged."""
 

@@ -17,6 +17,8 @@ from .handle import Handle
 class Cfg(Handle[ShutdownNotification]):
     """The blocking, thread-safe version of `votequorum_ipc.Cfg`.
 
+    The events are of type `ShutdownNotification`. Call `trackstart` to receive them.
+
     Every method that waits takes a `timeout` in seconds, and raises `Timeout` when it expires.
     """
 

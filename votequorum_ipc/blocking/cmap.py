@@ -16,6 +16,8 @@ from .handle import Handle
 class Cmap(Handle[KeyChange]):
     """The blocking, thread-safe version of `votequorum_ipc.Cmap`.
 
+    The events are of type `KeyChange`. Call `track_add` to receive them.
+
     Every method that waits takes a `timeout` in seconds, and raises `Timeout` when it expires.
     """
 

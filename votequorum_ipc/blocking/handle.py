@@ -19,6 +19,7 @@ from ..types import DispatchFlags
 
 T = TypeVar("T")
 EventT = TypeVar("EventT")
+_HandleT = TypeVar("_HandleT", bound="Handle[Any]")
 
 
 class Handle(Generic[EventT]):
@@ -75,7 +76,8 @@ class Handle(Generic[EventT]):
         if not self._handle._finalized:
             await self._handle._finalize()
 
-    def __enter__(self) -> Self:
+    # jedi takes `Self` to mean this base class, so editors wouldn't offer the client's own methods.
+    def __enter__(self: _HandleT) -> _HandleT:
         return self
 
     def __exit__(self, *exc_info: Any) -> None:
@@ -109,6 +111,10 @@ class Handle(Generic[EventT]):
 
     def events(self, *, timeout: float | None = None) -> _EventIterator[EventT]:
         """Return an endless iterator over the events, in order. `for event in handle` is equivalent.
+
+        Nothing arrives before you subscribe with `trackstart`, or with `track_add` for `Cmap`. For `Cpg`,
+        the events of a group start with `join`. `Votequorum`, `Quorum` and `Cmap` warn if you iterate
+        before subscribing.
 
         If several threads iterate, each event goes to only one of them. The handle only receives events while
         one of its methods is running. The rest of the time, the daemon queues them, first in a ring buffer
@@ -169,7 +175,10 @@ class Handle(Generic[EventT]):
     def dispatch(
         self, flags: DispatchFlags = DispatchFlags.BLOCKING, *, timeout: float | None = None
     ) -> None:
-        """Pass incoming events to their callbacks, like `votequorum_dispatch` and `quorum_dispatch`.
+        """Pass incoming events to their callbacks, like the C library's `*_dispatch` function.
+
+        Nothing arrives before you subscribe with `trackstart`, or with `track_add` for `Cmap`. For `Cpg`,
+        the events of a group start with `join`.
 
         Callbacks run in the calling thread without any lock held, and may make calls on this handle. If a
         callback raises an exception, it propagates to the caller. An event without a callback counts as
@@ -196,7 +205,7 @@ class Handle(Generic[EventT]):
             raise
 
     def fileno(self) -> int:
-        """Return a file descriptor that is readable while an event is pending, like `votequorum_fd_get`.
+        """Return a file descriptor that is readable while an event is pending, like C's `*_fd_get`.
 
         This is for `select` and event loops. When it is readable, call `dispatch` with ALL or
         ONE_NONBLOCKING. It is also readable after the daemon has disconnected, and may be spuriously readable

@@ -23,6 +23,10 @@ from .handle import Handle
 class Quorum(Handle[QuorumEvent]):
     """The blocking, thread-safe version of `votequorum_ipc.Quorum`.
 
+    The events are `QuorumNodelistNotification` and `QuorumV1Notification`, or only `QuorumV0Notification`
+    with `model=0`. Call `trackstart` to receive them. This client never yields a `QuorumNotification`, which
+    belongs to `Votequorum`.
+
     Every method that waits takes a `timeout` in seconds, and raises `Timeout` when it expires.
     """
 
@@ -110,6 +114,8 @@ class Quorum(Handle[QuorumEvent]):
 
     def trackstart(self, flags: TrackFlags = TrackFlags.CHANGES, *, timeout: float | None = None) -> None:
         """Subscribe to events (quorum_trackstart(3)).
+
+        Like `getquorate`, this call can block while the cluster is synchronizing after a membership change.
 
         Args:
             flags: With CURRENT or CHANGES, the daemon first sends the current state: a node list (model 1

@@ -26,6 +26,9 @@ from .handle import Handle
 class Votequorum(Handle[VotequorumEvent]):
     """The blocking, thread-safe version of `votequorum_ipc.Votequorum`.
 
+    The events are `NodelistNotification`, `QuorumNotification`, `ExpectedVotesNotification` and
+    `QdeviceExtraInfoNotification`. Call `trackstart` to receive them.
+
     Every method that waits takes a `timeout` in seconds, and raises `Timeout` when it expires.
     """
 
@@ -156,7 +159,8 @@ class Votequorum(Handle[VotequorumEvent]):
     def qdevice_register(self, name: str, *, timeout: float | None = None) -> None:
         """Register a quorum device on this node (votequorum_qdevice_register(3)).
 
-        Returns once the cluster has confirmed the registration. Registering the same name again is allowed.
+        Returns once the cluster has confirmed the registration. Later calls on this handle wait until then,
+        even if this call is cancelled or times out. Registering the same name again is allowed.
         `votequorum_ipc.qdevice.run_qdevice` handles registration and polling for you.
 
         Args:

@@ -1,5 +1,15 @@
 """Hypothesis strategies for libqb's protocol, derived from the definitions in `votequorum_ipc.wire`.
 
+Most tests only need a few names:
+
+- `valid`: valid messages, as in `valid(messages=["getinfo response"])`. Each is a `Frame` with a `layout`
+  and `fields`, and `bytes(frame)` encodes it.
+- `almost_valid`: messages with one mutation.
+- `frames`: a mix of both, and arbitrary bytes.
+- `fields_of`: a dict of fields for one layout, with your own strategies for some of them.
+
+The strategies are defined in these modules:
+
 - `values`: values for individual fields.
 - `messages`: valid messages, messages with one mutation, and arbitrary bytes.
 - `attacks` and `handshakes`: the behavior of a hostile client and of a hostile server.

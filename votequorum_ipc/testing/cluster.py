@@ -138,6 +138,9 @@ async def simulated_cluster(
 ) -> AsyncIterator[SimulatedCluster]:
     """Run a cluster for the duration of an `async with` block. All nodes start as members of one ring.
 
+    The cluster runs in the caller's trio event loop. A blocking client in the same thread stops that loop,
+    and so waits forever unless it has a timeout. For blocking clients, use `simulated_cluster_in_thread`.
+
     Args:
         nodes: The number of nodes, or their ids.
         config: A complete configuration, to use instead of `nodes` and `options`.

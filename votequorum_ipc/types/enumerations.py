@@ -52,7 +52,21 @@ class OpenFlag(enum.IntFlag):
 
 
 class InfoFlags(OpenFlag):
-    """`NodeInfo.flags` (VOTEQUORUM_INFO_* in votequorum.h)."""
+    """`NodeInfo.flags` (VOTEQUORUM_INFO_* in votequorum.h).
+
+    Attributes:
+        TWONODE: `two_node` is in effect: one vote out of two is enough for quorum.
+        QUORATE: The local node has quorum, whichever node was queried.
+        WAIT_FOR_ALL: `wait_for_all` is in effect, whether or not the node is still waiting.
+        LAST_MAN_STANDING: `last_man_standing` is in effect: the expected votes fall after nodes fail.
+        AUTO_TIE_BREAKER: `auto_tie_breaker` is in effect: one half of an even split keeps quorum.
+        ALLOW_DOWNSCALE: `allow_downscale` is in effect: the expected votes fall after a clean shutdown.
+        QDEVICE_REGISTERED: The queried node has a registered quorum device.
+        QDEVICE_ALIVE: That device has polled within its timeout.
+        QDEVICE_CAST_VOTE: That device casts its vote.
+        QDEVICE_MASTER_WINS: That device has enabled `Votequorum.qdevice_master_wins`.
+        QDEVICE_HAS_EXTRA_INFO: That device has set extra info (corosync newer than 3.1.10).
+    """
 
     TWONODE = 1
     QUORATE = 2
@@ -65,7 +79,6 @@ class InfoFlags(OpenFlag):
     QDEVICE_CAST_VOTE = 256
     QDEVICE_MASTER_WINS = 512
     QDEVICE_HAS_EXTRA_INFO = 1024
-    """The node's quorum device has set extra info. Only reported by corosync versions newer than 3.1.10."""
 
 
 DEVICE_FLAGS: Final = (
@@ -79,27 +92,33 @@ DEVICE_FLAGS: Final = (
 
 
 class TrackFlags(OpenFlag):
-    """Which events `trackstart` subscribes to (CS_TRACK_* in corotypes.h)."""
+    """Which events `trackstart` subscribes to (CS_TRACK_* in corotypes.h).
+
+    Attributes:
+        CURRENT: Report the current state once.
+        CHANGES: Report the current state, and then every change.
+        CHANGES_ONLY: Report every change, but don't send the current state first.
+    """
 
     CURRENT = 1
-    """Report the current state once."""
     CHANGES = 2
-    """Report the current state, and then every change."""
     CHANGES_ONLY = 4
-    """Report every change, but don't send the current state first."""
 
 
 class DispatchFlags(enum.IntEnum):
-    """How many events `dispatch` handles, and whether it blocks (CS_DISPATCH_* in corotypes.h)."""
+    """How many events `dispatch` handles, and whether it blocks (CS_DISPATCH_* in corotypes.h).
+
+    Attributes:
+        ONE: Wait for one event and dispatch it.
+        ALL: Dispatch all pending events without waiting.
+        BLOCKING: Dispatch events until the handle is finalized or the connection is lost.
+        ONE_NONBLOCKING: Dispatch one pending event, or raise `TryAgain` if there is none.
+    """
 
     ONE = 1
-    """Wait for one event and dispatch it."""
     ALL = 2
-    """Dispatch all pending events without waiting."""
     BLOCKING = 3
-    """Dispatch events until the handle is finalized or the connection is lost."""
     ONE_NONBLOCKING = 4
-    """Dispatch one pending event, or raise `TryAgain` if there is none."""
 
 
 class QuorumType(enum.IntEnum):

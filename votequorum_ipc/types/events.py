@@ -11,6 +11,9 @@ from .nodes import Node, RingId
 class QuorumNotification:
     """Quorum was gained or lost, or a membership change completed (votequorum event 3).
 
+    Only `Votequorum` yields this event. `Quorum` yields `QuorumV1Notification` instead, or
+    `QuorumV0Notification` with `model=0`.
+
     Attributes:
         context: The value that was passed to `trackstart`.
         quorate: Whether the local node has quorum.
@@ -26,6 +29,8 @@ class QuorumNotification:
 @dataclass(frozen=True, slots=True)
 class NodelistNotification:
     """A new membership has formed, and the cluster is still synchronizing (votequorum event 5).
+
+    Only `Votequorum` yields this event. `Quorum` yields `QuorumNodelistNotification` instead.
 
     Attributes:
         context: The value that was passed to `trackstart`.
@@ -109,7 +114,8 @@ class QuorumV1Notification:
 class QuorumNodelistNotification:
     """A new membership, with the nodes that joined and left (quorum event 7, model 1).
 
-    `joined` and `left` are empty in the initial event that `trackstart` sends.
+    `joined` and `left` are empty in the initial event that `trackstart` sends. A node that left and rejoined
+    within one membership change is in both.
 
     Attributes:
         ring_id: The id of the new membership.

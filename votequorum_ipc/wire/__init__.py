@@ -1,5 +1,12 @@
 """Defines the messages with the `construct` library. This package does no I/O.
 
+Most programs only need a few names:
+
+- `votequorum.GETINFO`, `votequorum.GETINFO_RESPONSE` and so on: the `Layout` of each message. Call its
+  `encode`, `decode` or `dump` method, or use its `construct` attribute, an ordinary construct definition.
+- `votequorum.MESSAGES.from_client` and `from_server`: construct definitions for a frame of unknown type.
+- `identify`: returns the layout of a frame.
+
 `votequorum`, `quorum`, `cmap`, `cfg` and `cpg` define corosync's services, and `setup` defines libqb's own
 messages and shared memory. Use `ServiceMessages` to define the messages of any other libqb service.
 """
