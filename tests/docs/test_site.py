@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import html
 import importlib
+import inspect
+import pkgutil
 import re
 import runpy
 import shutil
@@ -20,6 +23,7 @@ from votequorum_ipc.cli.app import COMMANDS
 pytest.importorskip("sphinx")
 sys.path.insert(0, str(ROOT / "docs" / "_site"))
 try:
+    from api_entries import use_original_docstring
     from command_pages import _render, command_pages
 finally:
     sys.path.pop(0)
@@ -50,6 +54,82 @@ def test_public_names_documented(module: str) -> None:
     path = f"votequorum_ipc{module}"
     names = {f"{path}.{name}" for name in importlib.import_module(path).__all__}
     assert names - DOCUMENTED == set()
+
+
+def entries(directives: str) -> dict[str, object]:
+    """Return the objects that the reference documents with these directives, by name."""
+    found = {}
+    for page in (ROOT / "docs" / "reference").rglob("*.md"):
+        for name in re.findall(rf"^\.\. (?:{directives}):: ([\w.]+)", page.read_text(), re.MULTILINE):
+            module, _, attribute = name.rpartition(".")
+            found[name] = getattr(pkgutil.resolve_name(module), attribute)
+    assert found
+    return found
+
+
+@pytest.mark.extended
+def test_constants_have_descriptions() -> None:
+    """Otherwise, the entry shows Python's help for `int`, a tuple or a union."""
+    for name, value in entries("autodata").items():
+        lines: list[str] = []
+        use_original_docstring(None, "data", name, value, None, lines)
+        assert lines, name
+
+
+def test_backslashes_are_in_code_spans() -> None:
+    """reStructuredText drops a backslash in ordinary text."""
+    for name, entry in entries("autoclass|autoexception|autofunction").items():
+        members = [value for key, value in inspect.getmembers(entry) if not key.startswith("_")]
+        for each in [entry, *members]:
+            if callable(each) and "votequorum_ipc" not in str(getattr(each, "__module__", "")):
+                continue  # The reference omits the methods that are inherited from other packages.
+            prose = re.sub(r"(`+).*?\1", "", each.__doc__ or "", flags=re.DOTALL)
+            assert "\\" not in prose, (name, each)
+
+
+SAMPLE_REFERENCE = """# Reference
+
+<!-- source only -->
+Build the site.
+<!-- /source only -->
+
+```{eval-rst}
+.. autoclass:: votequorum_ipc.TrackFlags
+.. automethod:: votequorum_ipc.Cpg.join
+.. automethod:: votequorum_ipc.Quorum.trackstart
+.. autofunction:: votequorum_ipc.ipc.connect
+.. autodata:: votequorum_ipc.ipc.DEFAULT_MAX_MSG_SIZE
+.. autofunction:: votequorum_ipc.testing.simulated_cluster
+.. autofunction:: votequorum_ipc.testing.in_place_of_corosync
+.. autofunction:: votequorum_ipc.check.replay
+```
+"""
+
+
+@pytest.mark.extended
+def test_built_entries(tmp_path: Path) -> None:
+    docs = tmp_path / "docs"
+    shutil.copytree(ROOT / "docs", docs, ignore=shutil.ignore_patterns("commands", "man", "__pycache__"))
+    (docs / "index.md").write_text(SAMPLE_REFERENCE)
+    (docs / "protocol/frames.md").write_text('# Frames\n\n`connect("cfg")`\n')
+    pages = "include_patterns=docs/index.md,docs/protocol/frames.md"
+    site = tmp_path / "site"
+    subprocess.run(
+        [sys.executable, "-m", "sphinx", "-q", "-c", docs, "-D", pages, tmp_path, site], check=True
+    )
+
+    text = html.unescape(re.sub(r"<[^>]*>", "", (site / "docs/index.html").read_text()))
+    assert r'"name\0"' in text
+    assert "The default message size limit" in text
+    assert "votequorum_ipc.ipc.connect(" in text
+    assert "CHANGES_ONLY = 4" in text
+    assert "max_msg_size: int = 8192" in text
+    assert "flags: TrackFlags = TrackFlags.CHANGES" in text
+    assert "→ AbstractAsyncContextManager[SimulatedCluster]" in text
+    assert "→ AbstractContextManager[None]" in text
+    assert "→ Iterator[tuple[StoryStep" in text
+    assert "Build the site" not in text
+    assert "index.html#votequorum_ipc.ipc.connect" in (site / "docs/protocol/frames.html").read_text()
 
 
 def test_unpublished_security_findings_are_not_on_site() -> None:
