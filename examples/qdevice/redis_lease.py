@@ -19,12 +19,16 @@ an eviction of the key, Redis may grant the lease to a second node. Run a single
 without automatic failover, and set `appendonly yes`, `appendfsync always` and `maxmemory-policy noeviction`.
 With these settings, a Redis outage is safe: the device stops voting on every node, so each partition is left
 with the votes of its own nodes. If you need failover, use a consensus-based store.
+
+If Redis already has data, run `redis-cli config set appendonly yes` first: if you only edit redis.conf and
+restart, Redis starts empty. For the steps, see "Preparing Redis" in docs/operations/lease.md.
 """
 
 from __future__ import annotations
 
 import contextlib
 import os
+import re
 from collections.abc import AsyncIterator
 
 import trio
@@ -126,8 +130,10 @@ def redis_lease(server: str) -> Lease:
         server: The address of the Redis server and the cluster's key, as "HOST[:PORT][/KEY]".
 
     Raises:
-        ValueError: The port is not a number, or the key is empty.
+        ValueError: `server` is a URL, the port is not a number, or the key is empty.
     """
+    if re.match(r"[^/]*://", server):
+        raise ValueError("expected HOST[:PORT][/KEY], not a URL")
     if server.endswith("/"):
         raise ValueError("the key must not be empty")
     address, _, key = server.partition("/")

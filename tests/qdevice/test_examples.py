@@ -370,6 +370,14 @@ def test_empty_redis_key_is_rejected() -> None:
         redis_lease.redis_lease("127.0.0.1/")
 
 
+@pytest.mark.parametrize("url", ["redis://host:6379/0", "redis://host/", "rediss://:secret@host"])
+def test_redis_url_is_rejected(url: str) -> None:
+    """The scheme must not be taken for the host, and a password must not reach the log."""
+    with pytest.raises(ValueError, match="not a URL") as caught:
+        redis_lease.redis_lease(url)
+    assert "secret" not in str(caught.value)
+
+
 # --- split brain ---
 
 VoteFactory = Callable[[int], Vote]
