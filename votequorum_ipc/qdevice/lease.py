@@ -106,8 +106,8 @@ class Lease:
     vote counts let two partitions be quorate with any device. The device then logs a warning when it starts.
     See "How many votes" in docs/operations/add-a-device.md.
 
-    After a membership change, corosync can briefly count an old vote; see "What a lease guarantees" in
-    docs/operations/lease.md.
+    After a membership change, corosync can count an old vote, at worst indefinitely; see "What a lease
+    guarantees" in docs/operations/lease.md.
 
     While a membership change is in progress, `getinfo` still reports the previous vote
     and quorum, so two partitions can appear quorate. A flapping link can prolong the change indefinitely.
