@@ -1,5 +1,7 @@
 """`Certificates` reloads only changed files, and prompts for a passphrase only at startup."""
 
+import ssl
+from pathlib import Path
 import getpass
 import shutil
 import subprocess
@@ -57,3 +59,16 @@ def test_old_cert_is_kept_if_decryption_fails(renew, prompts, passphrase):
     assert prompts == []
     [warning] = warnings
     assert warning.endswith("still using the previous certificate")
+
+
+def test_client_ca_is_reloaded(renew, tmp_path):
+    certificate, key = renew(None)
+    client_ca = tmp_path / "ca"
+    shutil.copy(certificate, client_ca)
+    certificates = Certificates(certificate, key, str(client_ca), print)
+    first = certificates.context()
+    client_ca.write_text(client_ca.read_text() + "\n")
+    second = certificates.context()
+    assert second is not first
+    assert second.verify_mode == ssl.CERT_REQUIRED
+    assert certificates.context() is second

@@ -58,3 +58,25 @@ def test_reload_is_applied_as_a_whole():
         announced.apply([KeyChange(track=1, key=key, change=change, old=old, new=new)])
         listed.append([node.node_id for node in announced.status(None, []).configured])
     assert listed == [[1, 2, 3], [1, 2, 3], [1, 2, 3], [1, 3]]
+
+
+def test_first_sign_of_ring_voids_decision():
+    announced = Announced([].append, {}, QuorumType.SET, by_quorum=True)
+    ring = RingId(1, 4)
+    announced.apply([nodelist(ring, (1, 2)), QuorumV1Notification(quorate=True, ring_id=ring, members=(1, 2))])
+    assert not announced.undecided
+    announced.apply([QuorumNodelistNotification(RingId(1, 8), (1,), joined=(), left=(2,))])
+    assert announced.undecided
+
+
+def test_decision_for_old_ring_does_not_count():
+    announced = Announced([].append, {}, QuorumType.SET, by_quorum=True)
+    old_decision = QuorumV1Notification(quorate=True, ring_id=RingId(1, 4), members=(1, 2))
+    announced.apply([nodelist(RingId(1, 8), (1,)), old_decision])
+    assert announced.undecided
+
+
+def test_events_after_gap_are_dropped():
+    announced = Announced([].append, {}, QuorumType.SET, by_quorum=True)
+    complete = [QuorumNodelistNotification(RingId(1, 4), (1,), (), ()), nodelist(RingId(1, 4), (1,))]
+    assert announced.until_gap([*complete, nodelist(RingId(1, 8), (1,))]) == complete

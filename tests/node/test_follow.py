@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from votequorum_ipc import RingId, NodelistNotification
+from unittest import mock
+from votequorum_ipc.node.announced import Announced
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
@@ -403,3 +406,77 @@ async def test_status_is_current_if_cluster_splits_mid_query(
         status = await cluster_status(cluster.address(1))
     assert not status.quorate
     assert [member.node_id for member in status.members] == [1]
+
+
+@pytest.mark.parametrize(("delay", "max_age"), [(2, 1), (4, 60)], ids=["max_age", "token timeout"])
+async def test_late_status_is_rejected(autojump_clock, cluster, monkeypatch, delay, max_age):
+    """The token timeout is 3.65 s."""
+
+    async def slow_check(ring_id, failover):
+        await trio.sleep(delay)
+        return True
+
+    async with open_follower(cluster.address(1)) as follower:
+        await follower.read()
+        monkeypatch.setattr(follower.ring_check, "is_intact", slow_check)
+        with pytest.raises(TryAgain, match="too late"):
+            await follower.poll(deferred_after=60, max_age=max_age)
+
+
+async def test_without_statistics_whole_query_counts(mock_clock, cluster, monkeypatch):
+    """Nothing else would reveal a pause during the query."""
+    async with open_follower(cluster.address(1)) as follower:
+        monkeypatch.setattr(follower.services.statistics, "call", mock.AsyncMock(side_effect=Library))
+        after_answers(monkeypatch, partial(mock_clock.jump, 2))
+        with pytest.raises(TryAgain, match="too late"):
+            await follower.poll(deferred_after=60, max_age=1)
+        assert not follower.knows_pauses
+
+
+async def test_pending_status_has_no_margin(autojump_clock, cluster):
+    cluster.set_statistic(1, "stats.srp.time_since_token_last_received", 9000)
+    async with open_follower(cluster.address(1)) as follower:
+        assert (await follower.read(0)).margin is None
+
+
+async def test_each_pending_decision_is_timed_anew(autojump_clock, cluster):
+    durations = []
+    async with open_follower(cluster.address(1)) as follower:
+        for token_age in (9000, 9000, 0, 9000):
+            cluster.set_statistic(1, "stats.srp.time_since_token_last_received", token_age)
+            durations.append((await follower.read(0)).undecided_for)
+            await trio.sleep(5)
+    assert durations == [0, 5, 0, 0]
+
+
+async def test_quorum_service_must_agree(mock_clock, cluster, monkeypatch):
+    monkeypatch.setattr(Quorum, "getquorate", mock.AsyncMock(return_value=False))
+    async with open_follower(cluster.address(1)) as follower:
+        with pytest.raises(TryAgain, match="inconsistent"):
+            await follower.poll(deferred_after=60)
+
+
+@pytest.mark.parametrize("changed", [{"ring_id": RingId(1, 400)}, {"members": (1, 2)}], ids=["ring", "members"])
+async def test_resent_membership_must_agree(mock_clock, cluster, monkeypatch, changed):
+    next_event = Votequorum.next_event_nowait
+
+    def next_changed_event(votequorum):
+        event = next_event(votequorum)
+        return replace(event, **changed) if isinstance(event, NodelistNotification) else event
+
+    async with open_follower(cluster.address(1)) as follower:
+        await follower.read()
+        monkeypatch.setattr(Votequorum, "next_event_nowait", next_changed_event)
+        with pytest.raises(TryAgain, match="inconsistent"):
+            await follower.poll(deferred_after=60)
+
+
+async def test_interrupted_drain_requires_reconnect(mock_clock, cluster):
+    async with open_follower(cluster.address(1)) as follower:
+        with mock.patch.object(Announced, "apply", side_effect=SystemExit), pytest.raises(SystemExit):
+            follower.drain()
+        with pytest.raises(Library, match="interrupted the processing"):
+            follower.drain()
+
+
+

@@ -1,5 +1,6 @@
 """Tests the rule by which the iterating task gets a view."""
 
+from votequorum_ipc import QuorumChanged
 import pytest
 
 from tests.node.support import NOT_QUORATE, QUORATE, UNKNOWN
@@ -77,3 +78,12 @@ async def test_unseen_changes_accumulate_up_to_limit(views, publish):
     view = views.take()
     assert (view.changes, view.dropped) == (tuple(changes[3:]), 3)
     assert not views.has_update
+
+
+@pytest.mark.parametrize(
+    ("change", "since"), [(ExpectedVotesChanged(5), 0), (Connected(), 7), (QuorumChanged(True), 7)], ids=str
+)
+async def test_interruption_restarts_since(views, publish, change, since):
+    publish(views, QUORATE, Connected())
+    views.record(change)
+    assert views.state_since(QUORATE, now=7) == since

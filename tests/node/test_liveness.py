@@ -148,3 +148,83 @@ def test_progress_restarts_the_timeout():
         now = call * 0.25
         liveness.on_progress(now)
         assert liveness.on_query(now) == now + 1.5
+
+
+def test_own_timeout_is_never_reduced():
+    liveness = Liveness(timeout=6, decision_timeout=2, suspended=0)
+    liveness.failover = FailoverTimes(token=0.5, consensus=0.7, device=0, decision=0)
+    assert (liveness.timeout, liveness.decision_timeout, liveness.max_age) == (6, 2, 6)
+
+
+def test_result_ages_from_its_confirmation(liveness):
+    liveness.on_result(12, confirmed_at=10)
+    assert liveness.is_recent(12.5, suspended=0)
+    assert not liveness.is_recent(12.6, suspended=0)
+
+
+def test_absence_is_reported_once(liveness):
+    liveness.on_timeout(2.5)
+    assert liveness.on_response(10, suspended=60) == 10
+    assert liveness.on_response(20, suspended=60) is None
+
+
+@pytest.mark.parametrize("knows_pauses", [False, True])
+def test_hang_and_suspend_add_up(liveness, knows_pauses):
+    """Neither exceeds the token timeout alone."""
+    liveness.on_timeout(liveness.on_query(0))
+    assert liveness.on_response(2, suspended=2, knows_pauses=knows_pauses) == 2
+
+
+def test_suspend_after_hang_may_be_recent(liveness):
+    liveness.on_timeout(liveness.on_query(0))
+    assert liveness.on_response(100, suspended=60, knows_pauses=True) == 100
+
+
+def test_disconnect_forgets_hang(liveness):
+    liveness.on_timeout(2.5)
+    liveness.on_disconnect(retry_at=4)
+    assert (liveness.has_timed_out, liveness.failover, liveness.next_query) == (False, None, 4)
+
+
+def test_next_decision_gets_full_timeout(liveness):
+    liveness.on_pending(1)
+    liveness.on_result(1.5, confirmed_at=1.5)
+    assert not liveness.on_pending(60)
+
+
+def test_response_ends_busy_period(liveness):
+    liveness.on_busy(1, delay=0.1)
+    liveness.on_result(2, confirmed_at=2)
+    assert not liveness.on_busy(30, delay=0.1)
+    liveness.on_pending(31)
+    assert not liveness.on_busy(60, delay=0.1)
+
+
+@pytest.mark.parametrize(("is_rejected", "retries"), [(True, 1), (False, 2)])
+def test_unusable_responses_get_extra_retry(liveness, is_rejected, retries):
+    timed_out = [liveness.on_busy(now, delay=0.1, is_rejected=is_rejected) for now in (10, 20, 30)]
+    assert timed_out.index(True) == retries
+
+
+def test_retry_after_rejection_shares_timeout(liveness):
+    deadline = liveness.on_query(1)
+    liveness.on_busy(1.2, delay=0.1)
+    assert liveness.on_query(1.3) == deadline
+
+
+def test_excused_time_extends_timeout(liveness):
+    deadline = liveness.on_query(1)
+    liveness.excuse(4)
+    assert liveness.on_query(5) == deadline + 4
+
+
+def test_handshake_forgives_earlier_silence(liveness):
+    liveness.on_query(1)
+    liveness.on_handshake(began_at=2)
+    assert liveness.on_query(2.2) == 2 + liveness.timeout
+
+
+def test_reconnecting_keeps_deadline(liveness):
+    deadline = liveness.on_query(1)
+    liveness.on_loss()
+    assert liveness.on_query(2) == deadline

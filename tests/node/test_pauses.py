@@ -90,6 +90,58 @@ def test_new_ring_id_is_trusted_after_a_freeze():
     assert not detector.is_suspect(0)
 
 
+def test_second_pause_needs_new_proof():
+    detector = detector_after(miss(age=1, delay=60))
+    detector.on_ring(RING, token_count=10, now=0)
+    detector.on_ring(RING, token_count=11, now=1)
+    assert not detector.is_suspect(2)
+    detector.on_resume(60, FAILOVER)
+    assert detector.is_suspect(61)
+
+
+@pytest.mark.parametrize(("ring", "token_count"), [(RING, 11), (RingId(1, 8), 10)], ids=["token", "ring"])
+def test_progress_between_pauses_is_no_proof(ring, token_count):
+    detector = detector_after(miss(age=1, delay=60))
+    detector.on_ring(RING, token_count=10, now=0)
+    detector.on_resume(60, FAILOVER)
+    detector.on_ring(ring, token_count, now=61)
+    assert detector.is_suspect(62)
+
+
+def test_older_pause_does_not_shorten_doubt():
+    detector = detector_after(miss(age=0, delay=60))
+    detector.on_resume(-100, FAILOVER)
+    assert detector.is_suspect(1)
+
+
+def test_known_pauses_are_not_repeated():
+    misses = [miss(age=100, delay=60), miss(age=200, delay=60)]
+    detector = detector_after(*misses)
+    detector.on_misses(misses, 1, WALL_TIME + 1, FAILOVER)
+    assert not detector.is_suspect(1)
+
+
+def test_cleared_token_count_is_no_proof():
+    detector = detector_after(miss(age=1, delay=60))
+    detector.on_ring(RING, token_count=10, now=0)
+    detector.on_ring(RING, token_count=0, now=1)
+    assert detector.is_suspect(2)
+
+
+def test_token_dates_from_previous_count():
+    detector = detector_after(miss(age=1, delay=60))
+    detector.on_ring(RING, token_count=10, now=1)
+    detector.on_ring(RING, token_count=11, now=50)
+    assert detector.token_seen_after == 1
+
+
+def test_more_tokens_do_not_postpone_trust():
+    detector = detector_after(miss(age=1, delay=60))
+    for now in range(3):
+        detector.on_ring(RING, token_count=10 + now, now=now)
+    assert not detector.is_suspect(2)
+
+
 # --- The simulator ---
 
 

@@ -9,7 +9,7 @@ from unittest import mock
 import pytest
 import trio
 
-from tests.node.support import TOKEN_AGE
+from tests.node.support import RECOVERY_COUNT, RING_COUNT, TOKEN_AGE, TOKEN_COUNT
 from votequorum_ipc import (
     BeingDecided,
     Cmap,
@@ -25,9 +25,6 @@ from votequorum_ipc.node.follow import Follower
 from votequorum_ipc.node.token_probe import TokenProbe
 from votequorum_ipc.testing import Latency, simulated_cluster
 
-TOKEN_COUNT = "stats.srp.orf_token_rx"
-RING_COUNT = "stats.srp.operational_entered"
-RECOVERY_COUNT = "stats.srp.recovery_entered"
 CPG_CLIENTS = "stats.ipcs.service2."
 UPTIME = 5000
 
@@ -202,11 +199,11 @@ async def test_retransmitted_token_does_not_restore_quorum(autojump_clock, five,
         nursery.cancel_scope.cancel()
 
 
-async def test_probe_from_before_pause_does_not_count(autojump_clock, five):
+async def test_pause_after_recovery_is_detected(autojump_clock, five):
     async with watch_quorum(five.address(5)) as watcher, trio.open_nursery() as nursery:
         await start_recovery(five)
         await assert_pending(watcher)
-        five.heal()  # The join completes.
+        five.heal()
         pause_minority(five)
         nursery.start_soon(retransmit_token, five)
         await assert_pending(watcher)

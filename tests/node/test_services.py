@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from unittest import mock
 from functools import partial
 
 import pytest
@@ -158,3 +159,15 @@ async def test_refused_connections_are_retried_slowly(
                 await connection.call(Cfg.local_get)
         await trio.sleep(0.1)
     assert attempts < 20
+
+
+async def test_connect_that_ends_after_close_is_undone():
+    async def connect():
+        await reconnecting.aclose()
+        return "connection"
+
+    close = mock.AsyncMock()
+    reconnecting = Reconnecting(ReconnectBackoff(), connect, close)
+    with pytest.raises(BadHandle):
+        await reconnecting.call(mock.AsyncMock())
+    close.assert_awaited_once_with("connection")

@@ -5,6 +5,7 @@ In each scenario, the link breaks, and node 1's device changes its vote before t
 
 from __future__ import annotations
 
+from votequorum_ipc.qdevice.last_vote import LastVote
 from functools import partial
 
 import pytest
@@ -180,3 +181,32 @@ async def test_healthy_round_makes_two_requests(cluster, requests, vote):
         await trio.testing.wait_all_tasks_blocked()
         assert requests == ["getinfo", "qdevice_poll"]
         nursery.cancel_scope.cancel()
+
+
+# --- The record of the last vote ---
+
+
+@pytest.fixture
+def last_yes():
+    """A yes that expires at time 10, in a partition that has since lost quorum."""
+    last = LastVote()
+    last.on_vote(True, decided_at=0, expires_at=10)
+    last.on_quorum(True, now=0)
+    last.on_quorum(False, now=1)
+    assert last.needs_check
+    return last
+
+
+def test_new_ring_forgets_vote(last_yes):
+    last_yes.on_new_ring()
+    assert not last_yes.is_yes(now=2)
+    assert not last_yes.needs_check
+
+
+@pytest.mark.parametrize(("regained_at", "needs_check"), [(9, False), (10, True)])
+def test_quorum_after_expiry_needs_new_check(last_yes, regained_at, needs_check):
+    """Quorum returns while the loss is being checked."""
+    changes = last_yes.changes
+    last_yes.on_quorum(True, now=regained_at)
+    last_yes.on_checked(changes)
+    assert last_yes.needs_check == needs_check

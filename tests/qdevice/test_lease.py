@@ -1,23 +1,38 @@
-"""Tests a `Lease` whose store is slow. test_examples.py covers a store that works."""
+"""When a `Lease` renews, takes over and votes. test_examples.py covers its real stores."""
 
 from __future__ import annotations
 
 import contextlib
+import json
 import logging
 import math
 from functools import partial
+from unittest import mock
 
 import pytest
 import trio
 
 from votequorum_ipc import RingId, Timeout
-from votequorum_ipc.qdevice import Lease, View, run_qdevice
+from votequorum_ipc.qdevice import Lease, Timeouts, View, run_qdevice
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster
 
 from .support import Store
 
 INTERVAL = 2
 TIME_FOR_ROUND = 9
+SILENCE = 10
+"""The default of `Lease`, in seconds."""
+
+
+def view_of(node_id, members=None, **fields):
+    """A node's view. By default, the node is alone in its partition."""
+    deadline = trio.current_time() + TIME_FOR_ROUND
+    return View(RingId(1, 4), members or (node_id,), node_id, True, 3, 2, deadline, **fields)
+
+
+def newest_record(node):
+    records = node.store.records
+    return json.loads(records[max(records)])
 
 
 class Node:
@@ -30,10 +45,9 @@ class Node:
         self.votes = False
 
     async def decide(self):
-        deadline = trio.current_time() + TIME_FOR_ROUND
-        view = View(RingId(1, 4), (self.node_id,), self.node_id, True, 3, 2, deadline)
+        view = view_of(self.node_id)
         self.votes = False
-        with trio.move_on_at(deadline), contextlib.suppress(OSError, Timeout):
+        with trio.move_on_at(view.deadline), contextlib.suppress(OSError, Timeout):
             self.votes = await self.lease(view)
 
     async def run_until(self, end):
@@ -151,6 +165,92 @@ async def test_restarted_holder_keeps_lease(autojump_clock, holder, other):
     holder.lease = Lease(holder.store)
     await run(holder, other, seconds=100)
     assert (holder.votes, other.votes) == (True, False)
+
+
+async def test_slow_read_stops_every_node(autojump_clock, other):
+    """The lease may have left the partition since the read began."""
+    assert await other.lease(view_of(2, members=(1, 2)))
+    other.store.read_delay = 1.2
+    with pytest.raises(Timeout, match="took longer than 1 s"):
+        await other.lease(view_of(2, members=(1, 2)))
+
+
+async def test_silence_counts_from_first_read(autojump_clock, other):
+    await trio.sleep(100)
+    await other.decide()
+    await trio.sleep(SILENCE)
+    await other.decide()
+    assert newest_record(other)["holder"] == 1
+    await trio.sleep(0.1)
+    await other.decide()
+    assert newest_record(other)["holder"] == 2
+
+
+async def test_slow_read_is_not_silence(autojump_clock, other):
+    await other.decide()
+    other.store.read_delay = SILENCE + 1
+    with pytest.raises(Timeout):
+        await other.lease(view_of(2))
+    assert newest_record(other)["holder"] == 1
+
+
+async def test_takeover_waits_for_vote_life(autojump_clock, holder, other):
+    """The wait also applies to the other members, and the previous holder's age doesn't shorten it."""
+    await run(holder, seconds=200)
+    await other.decide()
+    await trio.sleep(SILENCE + 1)
+    member = Lease(other.store)
+    for delay, votes in [(0, False), (99, False), (1, True)]:
+        await trio.sleep(delay)
+        assert await other.lease(view_of(2, members=(2, 3), vote_life=100)) == votes
+        assert await member(view_of(3, members=(2, 3), vote_life=100)) == votes
+
+
+async def test_regained_lease_starts_at_age_zero(autojump_clock, holder, other):
+    """Another process on the holder's node has won the lease back, unseen by the first one."""
+    await run(other, seconds=100)
+    await run(Node(1, holder.store.records), seconds=2 * SILENCE)
+    await holder.decide()
+    assert holder.lease.reason.startswith("node 1 holds the lease, but the previous holder's votes")
+
+
+async def test_restart_keeps_age(autojump_clock, holder):
+    await trio.sleep(30)
+    await holder.decide()
+    await Lease(holder.store)(view_of(1))
+    assert newest_record(holder)["age"] == 30
+
+
+async def test_no_vote_without_record(autojump_clock):
+    store = mock.AsyncMock(Store)
+    store.read.return_value = None
+    assert not await Lease(store)(view_of(1))
+
+
+async def test_unknown_format_raises(autojump_clock):
+    store = Store({1: b'{"format": 2, "holder": 1, "since": 1, "age": 0}'})
+    with pytest.raises(OSError, match="unsupported lease format 2"):
+        await Lease(store)(view_of(1))
+
+
+async def test_minority_does_not_renew(autojump_clock, holder):
+    assert not await holder.lease(view_of(1, _minority_reason="too few votes"))
+    assert list(holder.store.records) == [1]
+
+
+async def test_time_in_minority_is_not_silence(autojump_clock, other):
+    """The holder may have been in a minority too."""
+    await other.decide()
+    await trio.sleep(SILENCE + 1)
+    await other.lease(view_of(2, _minority_reason="too few votes"))
+    await other.decide()
+    assert newest_record(other)["holder"] == 1
+
+
+async def test_five_wasted_renewals_start_pause(autojump_clock, holder):
+    holder.store.loses_response = True
+    await run(holder, seconds=SILENCE + Timeouts().vote_life)
+    assert len(holder.store.records) == 1 + 5
 
 
 async def test_hung_store_is_logged_once(autojump_clock, caplog):

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import errno
 import os
+import threading
 
 import pytest
+import trio
 
 from votequorum_ipc.qdevice import LeaseDirectory
 
@@ -137,3 +139,36 @@ async def test_leftover_temporary_files(tmp_path):
     (tmp_path / "lease.9.abc").touch()
     assert await LeaseDirectory(tmp_path).write(3, b"record")
     assert sorted(path.name for path in tmp_path.iterdir()) == ["lease.3", "lease.9.abc"]
+
+
+@pytest.mark.parametrize("number", [8, 10], ids=["cleaned up", "exists"])
+async def test_used_number_is_rejected(tmp_path, number):
+    store = LeaseDirectory(tmp_path)
+    for used in (8, 9, 10):
+        await store.write(used, b"first")
+    assert not await store.write(number, b"late")
+    assert await store.read() == (10, b"first")
+    assert {path.name for path in tmp_path.iterdir()} == {"lease.9", "lease.10"}
+
+
+async def test_short_write_is_continued(tmp_path, monkeypatch):
+    write = os.write
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "write", lambda fd, data: write(fd, data[:2]))
+        await LeaseDirectory(tmp_path).write(1, b"record")
+    assert (tmp_path / "lease.1").read_bytes() == b"record"
+
+
+async def test_hung_store_ties_up_one_thread(autojump_clock, tmp_path, monkeypatch):
+    recovered = threading.Event()
+    monkeypatch.setattr(os, "fsync", lambda fd: recovered.wait())
+    store = LeaseDirectory(tmp_path)
+    before = set(threading.enumerate())
+    for number in (1, 2):
+        with trio.move_on_after(1):
+            await store.write(number, b"record")
+    threads = set(threading.enumerate()) - before
+    recovered.set()
+    for thread in threads:
+        thread.join()
+    assert len(threads) == 1

@@ -169,3 +169,29 @@ def test_state_file_works_if_python_lacks_ofd_locks(tmp_path: Path, monkeypatch:
     with open_recorder(tmp_path, "device", None) as record_ballot:
         record_ballot(BALLOT)
         assert read_record(tmp_path, "device", None) == BALLOT
+
+
+@pytest.mark.parametrize(
+    "changed",
+    [{"vote": "yes"}, {"pid": "7"}, {"reason": 7}, {"reason": "x" * 65536}],
+    ids=["vote", "pid", "reason", "size"],
+)
+def test_invalid_record_is_ignored(tmp_path, changed):
+    with open_recorder(tmp_path, "device", None) as record_ballot:
+        record_ballot(BALLOT)
+        [file] = tmp_path.glob("*.json")
+        file.write_text(json.dumps(json.loads(RELEASED) | changed))
+        assert read_record(tmp_path, "device", None) is None
+
+
+def test_long_reason_is_truncated(tmp_path):
+    with open_recorder(tmp_path, "device", None) as record_ballot:
+        record_ballot(Ballot(True, "x" * 100_000))
+        assert read_record(tmp_path, "device", None).reason == "x" * 4096
+
+
+def test_successor_inherits_no_ballot(tmp_path):
+    with open_recorder(tmp_path, "device", None) as record_ballot:
+        record_ballot(BALLOT)
+    with open_recorder(tmp_path, "device", None):
+        assert read_record(tmp_path, "device", None) is None

@@ -5,6 +5,7 @@ The clock stands still, so a test hangs if a call waits for a timeout.
 
 from __future__ import annotations
 
+from votequorum_ipc.qdevice import Timeouts
 import logging
 from functools import partial
 
@@ -223,6 +224,26 @@ async def test_probe_survives_cancellation(cluster, device, has_token, steps):
     assert (CAST in await flags(cluster)) is has_token
 
 
+async def test_yes_of_predecessor_expires(mock_clock, cluster):
+    await leave_vote(cluster, True)
+    async with QuorumDevice("device", address=cluster.address(1)) as device:
+        mock_clock.jump(Timeouts().timeout)
+        cluster.partition({1}, {2})
+        await device.cast(True, await device.next_view())
+        assert await flags(cluster) == ALIVE
+
+
+async def test_reentered_device_forgets_yes(mock_clock, cluster):
+    device = QuorumDevice("device", address=cluster.address(1))
+    async with device:
+        await device.cast(True)
+    async with device:
+        mock_clock.jump(2)
+        cluster.partition({1}, {2})
+        await device.cast(True)
+        assert await flags(cluster) == ALIVE
+
+
 # --- a new ring ---
 
 
@@ -273,6 +294,16 @@ async def test_new_ring_ends_wait_for_probe(cluster, device, deliver_joins, prob
     assert cluster.has_quorum(1)
     (probe,) = probes
     assert probe.has_failed
+
+
+async def test_proof_by_new_ring_expires(mock_clock, cluster, device, probes):
+    cluster.partition({1}, {2})
+    cluster.advance(FAILOVER)
+    await device.next_view()
+    mock_clock.jump(Timeouts().sync_timeout)
+    cluster.advance(Timeouts().sync_timeout)
+    await device.cast(True, await device.next_view())
+    assert probes
 
 
 # --- a slow ring ---
@@ -353,3 +384,11 @@ async def test_second_yes_is_cast_if_cpg_hangs(monkeypatch, mock_clock, cluster,
     assert await flags(cluster) == ALIVE
     await device.cast(True)
     assert await flags(cluster) == ALIVE | CAST
+
+
+async def test_every_change_gives_cpg_two_chances(monkeypatch, mock_clock, cluster, device):
+    mock_clock.autojump_threshold = 0
+    monkeypatch.setattr(CpgService, "submit", lambda *args: None)
+    for vote in (True, False, True):
+        await device.cast(vote)
+    assert await flags(cluster) == ALIVE

@@ -1,17 +1,19 @@
-"""Tests how `SupervisedCommand` handles fork failures, and environments where it can't track processes."""
+"""How `SupervisedCommand` handles deadlines, failures, and environments where it can't track processes."""
 
 from __future__ import annotations
 
 import errno
 import os
+from unittest import mock
 
 import pytest
+import trio
 
-from votequorum_ipc._process.supervisor import Job
+from votequorum_ipc._process.supervisor import Job, Result
 from votequorum_ipc._util.kernel import boottime
 from votequorum_ipc.running import command
 from votequorum_ipc.running.command import CommandExited, SupervisedCommand
-from votequorum_ipc.running.runner import Interrupted
+from votequorum_ipc.running.runner import Interrupted, StopFailed
 
 
 @pytest.fixture
@@ -55,3 +57,37 @@ def test_raises_if_procfs_is_from_another_pid_namespace(
     monkeypatch.setattr(os, "getpid", lambda: 1)
     with pytest.raises(OSError, match="mount /proc for this namespace"):
         SupervisedCommand(Job(["true"], {}, 1))
+
+
+@pytest.fixture
+def process(log_messages, monkeypatch):
+    """Stands in for the supervisor and its command."""
+    factory = mock.create_autospec(command.SupervisedProcess)
+    monkeypatch.setattr(command, "SupervisedProcess", factory)
+    return factory.return_value
+
+
+async def test_supervisor_gets_every_deadline(process):
+    async def renew_and_exit():
+        work.set_deadline(20)
+        return Result(returncode=0, exited=True)
+
+    process.wait.side_effect = renew_and_exit
+    job = Job(["true"], {}, 1)
+    work = SupervisedCommand(job)
+    work.set_deadline(10)
+    with pytest.raises(CommandExited):
+        await work.run()
+    command.SupervisedProcess.assert_called_once_with(job, 10)
+    process.set_deadline.assert_called_once_with(20)
+
+
+async def test_failed_stop_replaces_cancellation(autojump_clock, process):
+    """Otherwise, the runner would release the lock while the command may still be running."""
+    process.wait.side_effect = trio.sleep_forever
+    process.stop.return_value = Result(returncode=None, exited=False, stop_error="the supervisor has died")
+    work = SupervisedCommand(Job(["true"], {}, 1))
+    with pytest.raises(StopFailed, match="the supervisor has died"), trio.move_on_after(1):
+        await work.run()
+    work.close()
+    process.stop_without_supervisor.assert_called_once()

@@ -7,6 +7,7 @@ import json
 import math
 from contextlib import aclosing
 from typing import NoReturn
+from unittest import mock
 
 import pytest
 import trio
@@ -20,7 +21,7 @@ from harness.waiting import DEADLINE, eventually_async
 from tests.qdevice.support import NONE
 from votequorum_ipc import Cfg, Cmap, Cpg, Quorum, Votequorum
 from votequorum_ipc._util.kernel import boottime
-from votequorum_ipc.errors import Access, InvalidParam, NotSupported
+from votequorum_ipc.errors import Access, InvalidParam, NotSupported, TryAgain
 from votequorum_ipc.node.failover import FailoverTimes
 from votequorum_ipc.running import lock
 from votequorum_ipc.running.group import LockGroup, decode, encode
@@ -331,12 +332,29 @@ def test_lock_accepts_config_that_cannot_split_brain() -> None:
         (_info(InfoFlags.LAST_MAN_STANDING), "last_man_standing allows two partitions"),
         (_info(InfoFlags.AUTO_TIE_BREAKER), "once all nodes are up, use a quorum device"),
         (_info(InfoFlags.ALLOW_DOWNSCALE), "allow_downscale allows two partitions"),
+        (_info(InfoFlags.QDEVICE_MASTER_WINS), "master_wins allows two partitions"),
+        (_info(expected=511, device=508), "has 511 votes, but votequorum supports at most 510"),
         (_info(expected=1), "1 of 3 votes; once all nodes are up, run 'votequorum-ipc setexpected 3'"),
         (_info(QUORATE_BY_DEVICE, device=1, total=2), "only 2 of 4 votes until corosync has seen all nodes"),
     ],
 )
 def test_unsafe_configuration_is_explained(info: NodeInfo | None, advice: str) -> None:
     assert advice in unsafe_reason(info, NODELIST)
+
+
+@pytest.mark.parametrize(
+    ("nodes", "members", "device", "may_lock"),
+    [
+        pytest.param(3, 2, 1, True, id="half without the device"),
+        pytest.param(3, 1, 1, False, id="half with the device"),
+        pytest.param(4, 2, 0, False, id="half and no device"),
+        pytest.param(4, 2, 1, False, id="loss of the device would go unnoticed"),
+    ],
+)
+def test_lock_if_two_votes_are_a_quorum(nodes, members, device, may_lock):
+    nodelist = {f"nodelist.node.{position}.nodeid": position + 1 for position in range(nodes)}
+    info = _info(QUORATE_BY_DEVICE, expected=3, device=device, total=members + device)
+    assert (unsafe_reason(info, nodelist) == "") == may_lock
 
 
 async def test_other_node_gets_lock_if_holder_is_isolated(virtual_time) -> None:
@@ -453,7 +471,7 @@ async def test_stall_in_majority_keeps_lock(virtual_time, nodes, down, stall) ->
         assert {permission.text for permission in permissions} == {"this node holds the lock"}
 
 
-@pytest.mark.parametrize(("nodes", "down"), [(2, (2,)), (4, (3, 4))])
+@pytest.mark.parametrize(("nodes", "down"), [(2, (2,)), (3, (3,)), (4, (3, 4))])
 async def test_stall_without_majority_costs_lock(virtual_time, nodes, down) -> None:
     async with (
         simulated_cluster(nodes=nodes, device=DeviceConfig(votes=1)) as cluster,
@@ -468,6 +486,78 @@ async def test_stall_without_majority_costs_lock(virtual_time, nodes, down) -> N
         assert warned.reason == "the lock cannot be renewed"
         assert "stalled, so the quorum device's vote may be outdated" in warned.detail
         assert stopped == Permission(None, f"the lease expired: {warned.detail}")
+
+
+@pytest.fixture
+async def holder(virtual_time, cluster):
+    """Node 1's permit, which holds the lock "web". Its lease lasts 10 s, and the quiet period 12 s."""
+    async with aclosing(LockPermit("web", stop_within=1, address=cluster.address(1))) as permit:
+        await _until_reason(permit, "this node holds the lock")
+        yield permit
+
+
+async def test_final_release_hands_lock_over(virtual_time, cluster, holder):
+    async with aclosing(LockPermit("web", stop_within=1, address=cluster.address(2))) as standby:
+        await _permissions_during(standby, 1)
+        await _permissions_during(holder, 1)
+        await _until_reason(standby, "node1 holds the lock")
+        await holder.release(final=True)
+        assert (await _permissions_during(standby, 1))[-1].reason == "this node holds the lock"
+
+
+async def test_expired_lease_is_not_released_early(virtual_time, holder):
+    """The work may be running until the caller calls `release`."""
+    await trio.sleep(holder.failover_time())
+    assert (await _permissions_during(holder, 15))[-1].reason.startswith("the lease expired")
+
+
+async def test_lease_outlasts_restart_alone(virtual_time, cluster, holder):
+    """A restarted corosync has no quorum until it has found the other nodes."""
+    cluster.kill(1, 2, 3)
+    cluster.up(1)
+    await _permissions_during(holder, 5)
+    cluster.up(2)
+    assert (await _permissions_during(holder, 10))[-1].reason == "this node holds the lock"
+
+
+async def test_no_renewal_with_unread_settings(virtual_time, cluster, holder, monkeypatch):
+    """The configuration may have become unsafe, or its timeouts shorter."""
+    monkeypatch.setattr(lock, "read_settings", mock.AsyncMock(side_effect=TryAgain))
+    cluster.reload(cluster.config)
+    assert (await _permissions_during(holder, 15))[-1].reason.startswith("the lease expired")
+    with trio.fail_after(1):
+        await holder.release(final=True)
+
+
+async def test_reload_changes_lease(virtual_time, cluster, holder):
+    before = holder.failover_time()
+    cluster.reload(dataclasses.replace(cluster.config, token=1000))
+    await _permissions_during(holder, 1)
+    assert holder.failover_time() < before
+
+
+async def test_restart_rereads_settings(virtual_time, cluster, holder):
+    cluster.reload(dataclasses.replace(cluster.config, last_man_standing=True))
+    await _permissions_during(holder, 1)
+    cluster.kill(1)
+    cluster.up(1)
+    assert (await _until_reason(holder, "last_man_standing allows two partitions")).deadline is None
+
+
+async def test_other_name_is_other_lock(virtual_time, cluster, holder):
+    async with (
+        aclosing(LockPermit("mail", stop_within=1, address=cluster.address(2))) as other,
+        trio.open_nursery() as nursery,
+    ):
+        nursery.start_soon(_permissions_during, holder, 15)
+        assert (await _permissions_during(other, 15))[-1].reason == "this node holds the lock"
+
+
+async def test_refusal_at_startup_raises(virtual_time, cluster):
+    cluster.deny_access(1)
+    async with aclosing(LockPermit("web", stop_within=1, address=cluster.address(1))) as permit:
+        with pytest.raises(Access):
+            await permit.next_permission()
 
 
 async def test_restarted_wait_is_explained_once(virtual_time) -> None:

@@ -8,6 +8,7 @@ import contextlib
 import errno
 import functools
 import logging
+import math
 import signal
 import subprocess
 import sys
@@ -16,6 +17,7 @@ from typing import Any
 from unittest import mock
 
 import pytest
+import trio
 
 from harness.backends import in_each_loop, task_group
 from harness.waiting import DEADLINE, eventually_async
@@ -26,7 +28,7 @@ from votequorum_ipc._runtime.backend import move_on_after, shielded, sleep
 from votequorum_ipc.node.failover import FailoverTimes
 from votequorum_ipc.running import coroutine
 from votequorum_ipc.running.rules import Contender
-from votequorum_ipc.testing import SimulatedClusterProxy
+from votequorum_ipc.testing import SimulatedClusterProxy, simulated_cluster
 
 
 @in_each_loop
@@ -170,6 +172,40 @@ def test_task_is_restarted_even_if_it_swallows_cancel(threaded_cluster: Simulate
         return starts
 
     assert asyncio.run(run_while_quorate(work, address=threaded_cluster.address(1))) == 2
+
+
+LEASE = 3.65 + 4.38 + 2
+"""The token and consensus timeouts of three nodes, and a margin."""
+
+
+async def current_time():
+    return trio.current_time()
+
+
+@pytest.mark.parametrize("stop_within", [1, 30])
+async def test_lock_waits_for_stop_within(virtual_time, cluster, stop_within):
+    started_at = await run_while_quorate(
+        current_time, lock="web", stop_within=stop_within, watchdog=False, address=cluster.address(1)
+    )
+    assert LEASE + stop_within < started_at < LEASE + stop_within + 2
+
+
+async def test_two_node_lock_requires_fenced(virtual_time):
+    work = mock.AsyncMock(return_value="done")
+    async with simulated_cluster(2, two_node=True) as cluster:
+        options = {"lock": "web", "watchdog": False, "address": cluster.address(1)}
+        with pytest.raises(InvalidParam, match="two_node allows two partitions"), trio.fail_after(60):
+            await run_while_quorate(work, **options)
+        assert await run_while_quorate(work, fenced=True, **options) == "done"
+
+
+async def test_watchdog_allows_stop_within(virtual_time, cluster, monkeypatch):
+    timers = collections.defaultdict(mock.Mock)
+    monkeypatch.setattr(coroutine, "KillTimer", timers.__getitem__)
+    started_at = await run_while_quorate(current_time, lock="web", stop_within=3, address=cluster.address(1))
+    kill_times = [call.args[0] for call in timers[signal.SIGKILL].set.call_args_list]
+    assert kill_times[0] == pytest.approx(started_at + LEASE + 3)
+    assert kill_times[-1] == math.inf
 
 
 HELD_KILL_TIMER = """

@@ -8,10 +8,10 @@ import pytest
 
 from harness.backends import with_tasks
 from harness.waiting import DEADLINE
-from votequorum_ipc._runtime.backend import move_on_after, sleep
+from votequorum_ipc._runtime.backend import move_on_after, shielded, sleep
 from votequorum_ipc._util.kernel import boottime
 from votequorum_ipc.running.permit import Permission
-from votequorum_ipc.running.runner import Interrupted, StopFailed, run_permitted
+from votequorum_ipc.running.runner import RELEASE_TIMEOUT, Interrupted, StopFailed, run_permitted
 
 YES, NO = Permission(math.inf, "yes"), Permission(None, "no")
 
@@ -26,6 +26,7 @@ class ScriptedPermit:
         self.permissions = [*permissions]
         self.heard: list[object] = []
         self.announced: list[str] = []
+        self.deadlines: list[float] = []
 
     async def aclose(self) -> None:
         self.heard.append("closed")
@@ -61,7 +62,7 @@ class ScriptedPermit:
                 raise outcome
             return str(outcome)
 
-        return await run_permitted(self, work, lambda _when: None, self.announce)
+        return await run_permitted(self, work, self.deadlines.append, self.announce)
 
 
 @pytest.fixture
@@ -178,3 +179,47 @@ async def test_log_message_is_not_repeated_while_waiting() -> None:
         "stops: no",
         "starts: yes",
     ]
+
+
+async def test_watchdog_gets_every_deadline(virtual_time):
+    """A revocation moves the deadline to the present, which is time 0. Stopping disarms the watchdog."""
+    permit = ScriptedPermit(Permission(10, "yes"), Permission(20, "yes"), Permission(15, "yes"), NO)
+    await permit.run(None, "done")
+    assert permit.deadlines[:5] == [10, 20, 15, 0, math.inf]
+
+
+async def test_late_renewal_does_not_count(virtual_time):
+    class SuspendedPermit(ScriptedPermit):
+        async def next_permission(self):
+            virtual_time.jump(6)
+            return await super().next_permission()
+
+    permit = SuspendedPermit(Permission(10, "arrives at 6"), Permission(100, "arrives at 12"))
+    await permit.run(None, "done")
+    assert permit.deadlines[:2] == [10, 12]
+
+
+async def test_stopping_ignores_new_permission(virtual_time):
+    """The permit is still awaited, because it only talks to corosync during a call."""
+
+    async def fail_to_stop():
+        await shielded(1, sleep, DEADLINE)
+        raise StopFailed
+
+    permit = ScriptedPermit(Permission(10, "yes"), NO, Permission(20, "yes"))
+    with pytest.raises(StopFailed):
+        await run_permitted(permit, fail_to_stop, permit.deadlines.append, permit.announce)
+    assert permit.permissions == []
+    assert permit.deadlines == [10, 0, math.inf]
+
+
+async def test_final_release_has_time_limit(virtual_time):
+    """The release must also outlast the caller's cancellation."""
+
+    class HungPermit(ScriptedPermit):
+        async def release(self, *, final):
+            await sleep(1000)
+
+    with move_on_after(1):
+        await HungPermit(YES).run(None)
+    assert virtual_time.current_time() == 1 + RELEASE_TIMEOUT

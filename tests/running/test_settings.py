@@ -1,6 +1,8 @@
-"""Compares the lock's rule with the cluster model and with `check`, for every small cluster with a device."""
+"""What a configuration means for a lock. Small clusters are compared with the model and with `check`."""
 
 from __future__ import annotations
+
+from contextlib import aclosing
 
 import pytest
 
@@ -14,7 +16,9 @@ from tests.qdevice.small_clusters import (
 )
 from votequorum_ipc.check import Bounds, DeviceKind, Reachability, check
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig, NodeConfig
-from votequorum_ipc.running.settings import is_majority, unsafe_reason
+from votequorum_ipc.running.group import LockGroup
+from votequorum_ipc.running.settings import is_majority, read_settings, unsafe_reason
+from votequorum_ipc.testing import simulated_cluster
 from votequorum_ipc.types import NodeInfo
 
 
@@ -129,3 +133,25 @@ def test_nodes_without_ids_are_counted() -> None:
     assert any("only 2 of 4 votes" in reason for reason in reasons)
     assert is_majority([701, 702, 703], nodelist, device_votes=1)
     assert not is_majority([701, 702], nodelist, device_votes=1)
+
+
+def test_member_without_id_gets_fewest_votes():
+    nodelist = {"nodelist.node.0.quorum_votes": 5, "nodelist.node.1.quorum_votes": 1}
+    assert not is_majority([701], nodelist, device_votes=1)
+
+
+def test_unlisted_member_gets_no_votes():
+    nodelist = {"nodelist.node.0.nodeid": 1, "nodelist.node.1.nodeid": 2}
+    assert not is_majority([1, 9], nodelist, device_votes=1)
+
+
+async def test_terms_follow_corosync_timeouts():
+    token, consensus, device_timeout, margin = 3, 3.6, 10, 2
+    async with (
+        simulated_cluster(2, device=DeviceConfig()) as cluster,
+        aclosing(await LockGroup("web", cluster.address(1)).connect()) as group,
+    ):
+        terms = (await read_settings(group, stop_within=7, at_startup=True)).terms
+    assert terms.lease == pytest.approx(token + consensus + device_timeout + margin)
+    assert terms.stop_within == 7
+    assert terms.device == 1.6 * device_timeout

@@ -1,0 +1,112 @@
+"""What a `QuorumDevice` learns from corosync, and which view a vote belongs to."""
+
+from votequorum_ipc import ValueType
+import os
+from dataclasses import replace
+from unittest import mock
+
+import pytest
+
+from votequorum_ipc import Cmap, Exist, Library, MessageError, Timeout, TryAgain
+from votequorum_ipc.cluster import ClusterConfig
+from votequorum_ipc.qdevice import Lease, QuorumDevice
+from votequorum_ipc.qdevice import device as device_module
+from votequorum_ipc.qdevice.upstream import find_corosync_qdevice
+from votequorum_ipc.testing import DeviceConfig, simulated_cluster
+
+from .support import CAST, Store
+
+DEVICE = DeviceConfig(votes=1, timeout=20_000, sync_timeout=100_000)
+
+
+@pytest.fixture
+async def cluster():
+    async with simulated_cluster(2, device=DEVICE) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+async def device(cluster):
+    async with QuorumDevice("device", address=cluster.address(1)) as device:
+        yield device
+
+
+async def test_vote_life_follows_timeouts(autojump_clock, cluster, device):
+    assert (await device.next_view()).vote_life == 2 + 20 + 100
+    cluster.reload(replace(cluster.config, device=replace(DEVICE, timeout=50_000)))
+    await device.cast(False)
+    assert (await device.next_view()).vote_life == 2 + 50 + 100
+
+
+async def test_failed_read_keeps_timeouts(autojump_clock, device, monkeypatch):
+    monkeypatch.setattr(Cmap, "get_all", mock.AsyncMock(side_effect=TryAgain))
+    await device.cast(False)
+    assert (await device.next_view()).vote_life == 2 + 20 + 100
+
+
+async def test_busy_cmap_delays_lease(autojump_clock, cluster, monkeypatch):
+    monkeypatch.setattr(Cmap, "get_all", mock.AsyncMock(side_effect=TryAgain))
+    async with QuorumDevice("device", address=cluster.address(1)) as device:
+        assert not await Lease(Store({}))(await device.next_view())
+
+
+async def test_changed_node_votes_make_minority(autojump_clock, cluster, device):
+    lease = Lease(Store({}))
+    cluster.kill(2)
+    assert await lease(await device.next_view())
+    await device.cast(False)
+    async with Cmap.initialize(address=cluster.address(1)) as cmap:
+        await cmap.set("nodelist.node.1.quorum_votes", 2, ValueType.UINT32)
+    await device.cast(False)
+    assert not await lease(await device.next_view())
+
+
+async def test_old_view_keeps_its_deadline(autojump_clock, device):
+    old = await device.next_view()
+    autojump_clock.jump(old.time_left + 1)
+    await device.next_view()
+    with pytest.raises(Timeout, match="missed its deadline"):
+        await device.cast(True, old)
+
+
+async def test_old_view_keeps_its_ring(autojump_clock, cluster, device):
+    old = await device.next_view()
+    cluster.kill(2)
+    await device.next_view()
+    with pytest.raises(MessageError, match="membership has changed"):
+        await device.cast(True, old)
+
+
+async def test_truthy_vote_is_rejected(autojump_clock, device):
+    with pytest.raises(TypeError, match="vote must be a bool"):
+        await device.cast("no")
+
+
+async def test_corosync_qdevice_keeps_its_vote(autojump_clock, cluster, monkeypatch):
+    cluster.qdevice(1, name="Qdevice")
+    monkeypatch.setattr(device_module, "find_corosync_qdevice", mock.AsyncMock(return_value=7))
+    with pytest.raises(Exist, match=r"corosync-qdevice \(pid 7\) is serving"):
+        async with QuorumDevice("Qdevice", address=cluster.address(1)):
+            pass
+    async with await cluster.connect(1) as votequorum:
+        assert CAST in (await votequorum.getinfo()).flags
+
+
+@pytest.mark.parametrize(
+    ("name", "is_own_process", "is_found"),
+    [("corosync-qdevic", False, True), ("corosync-qdevic", True, False), ("pacemakerd", False, False)],
+)
+async def test_corosync_qdevice_is_found_by_name(cluster, monkeypatch, name, is_own_process, is_found):
+    pid = os.getpid() if is_own_process else os.getpid() + 1
+    clients = {f"stats.ipcs.service5.{pid}.0x1.procname": name}
+    monkeypatch.setattr(Cmap, "get_all", mock.AsyncMock(return_value=clients))
+    assert (await find_corosync_qdevice(cluster.address(1), None) == pid) == is_found
+
+
+async def test_unread_statistics_prove_no_absence(cluster, monkeypatch):
+    monkeypatch.setattr(Cmap, "keys", mock.AsyncMock(side_effect=Library("connection lost")))
+    with pytest.raises(Library, match="connection lost"):
+        await find_corosync_qdevice(cluster.address(1), None)
+
+
+
