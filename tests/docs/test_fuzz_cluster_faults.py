@@ -47,7 +47,7 @@ def test_pytest_output_matches_page(tmp_path):
 def test_example_keeps_a_single_leader_if_a_node_hangs():
     """Replay the counterexample in which node 1 hangs."""
     schedule = (Happening("pause", (1,)),)
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError, match="`always` failed"):
         load(NAIVE)["test_at_most_one_leader"].hypothesis.inner_test(schedule)
     load(NAIVE + FIX)["test_at_most_one_leader"].hypothesis.inner_test(schedule)
 
@@ -55,7 +55,7 @@ def test_example_keeps_a_single_leader_if_a_node_hangs():
 @pytest.mark.slow
 def test_example_has_two_leaders_unless_new_leader_waits():
     """Detecting a hang is not enough: two leaders remain if the majority restarts."""
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError, match="`always` failed"):
         load(NAIVE + WITHOUT_WAIT + REPLAY)["test_majority_restarts"]()
     load(NAIVE + FIX + REPLAY)["test_majority_restarts"]()
 
@@ -82,8 +82,9 @@ def test_asyncio_example_finds_injected_bug():
     schedule = (Happening("kill", (3,)), Happening("partition", ((1,),)))
     load(ASYNCIO)["test_writes_need_quorum"].hypothesis.inner_test(schedule)
     careless = ASYNCIO.replace("return view.quorate is True", "return bool(view.members)")
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError) as failure:
         load(careless)["test_writes_need_quorum"].hypothesis.inner_test(schedule)
+    assert careless.splitlines()[failure.traceback[-1].lineno].strip() == "assert cluster.has_quorum(node)"
 
 
 @pytest.mark.thorough

@@ -45,5 +45,5 @@ def test_bug_needs_fault(application: Application) -> None:
     schedule = [Happening(name, tuple(arguments)) for name, *arguments in WITNESSES[application.name]]
     application.check([], has_bug=True)
     application.check(schedule, has_bug=False)
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError, match=r"`(always|eventually)`.* failed"):
         application.check(schedule, has_bug=True)

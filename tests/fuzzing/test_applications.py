@@ -93,7 +93,7 @@ def test_violation_stops_run():
 def test_short_partition_costs_quorum():
     """The isolated node is only inquorate for 0.2 s, which sampling would miss."""
     check(event("partition", (3,)), event("advance", 4.5), event("heal"), always=all_write)
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError, match="`always` failed"):
         check(event("partition", (3,)), event("advance", 5.5), event("heal"), always=all_write)
 
 
@@ -112,7 +112,7 @@ def test_sleep_reveals_overlapping_sections():
 
     options = {"state_factory": dict, "always": one_inside, "settle_time": 1}
     check(application=functools.partial(enter_section, 0), **options)
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError, match="assert 3 <= 1"):
         check(application=functools.partial(enter_section, 0.1), **options)
 
 
@@ -273,7 +273,7 @@ def test_cleanup_error_hides_no_violation():
     def nobody(state, cluster):
         assert not state
 
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError, match=r"`always` failed .* before the first event"):
         check(application=fail_in_cleanup, always=nobody)
     with pytest.raises(KeyError):
         check(application=fail_in_cleanup)
@@ -381,7 +381,7 @@ def test_stuck_cleanup_fails():
 
 @pytest.mark.usefixtures("short_limits")
 def test_stuck_cleanup_hides_no_violation():
-    with assert_no_leaks(), pytest.raises(AssertionError):
+    with assert_no_leaks(), pytest.raises(AssertionError, match="has_quorum"):
         check(event("pause", 1), application=cleaning_up_with(write_once), always=keeps_quorum)
 
 
@@ -598,7 +598,7 @@ def test_race_between_cpg_messages():
         schedule += [event("pause", 3), event("advance", seconds), event("resume", 3), event("advance", 8)]
     options = {"state_factory": dict, "eventually": replicas_agree, "settle_time": 3}
     check(*schedule, application=functools.partial(replicate, drops_increments=False), **options)
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError, match=r"`eventually` .* failed"):
         check(*schedule, application=functools.partial(replicate, drops_increments=True), **options)
 
 

@@ -89,8 +89,9 @@ def test_example_server_differs_from_corosync(server_guide):
     exec(block(SERVER_PAGE, "calls = ("), shown)
     getinfo = cases.Call(0, "votequorum", "getinfo", {"nodeid": 1})
     for calls in [(getinfo,), shown["calls"]]:
-        with pytest.raises(AssertionError):
+        with pytest.raises(AssertionError) as failure:
             server_guide["test_same_results_as_corosync"].hypothesis.inner_test(calls)
+        assert failure.traceback[-1].name == "test_same_results_as_corosync"
 
 
 def test_kept_counterexample_fails(c_server, host, tmp_path, monkeypatch):
@@ -131,8 +132,9 @@ def test_differential_test_example_detects_a_mismatch(shm_directory):
     names["ADDRESS"] = f"@{name}-{{service}}"
     check = names["test_same_results_as_corosync"].hypothesis.inner_test
     check((cases.Call(0, "votequorum", "setvotes", {"nodeid": 1, "votes": 1}),))
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError) as failure:
         check(names["calls"])
+    assert failure.traceback[-1].name == "test_same_results_as_corosync"
 
 
 @pytest.fixture

@@ -26,7 +26,7 @@ def test_half_second_of_violation_fails(start):
     def always(nodes, cluster):
         assert not start <= trio.current_time() < start + 0.5
 
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError, match="`always` failed"):
         check(Happening("advance", (3,)), Happening("heal"), always=always)
 
 
@@ -34,7 +34,7 @@ def test_violation_between_two_events_fails():
     def always(nodes, cluster):
         assert 1 in cluster.model.nodes
 
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError, match="`always` failed at 2"):
         check(Happening("kill", (1,)), Happening("up", (1,)), always=always)
 
 

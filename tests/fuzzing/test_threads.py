@@ -179,7 +179,7 @@ def test_state_during_thread_is_checked():
             seen.set()
             raise AssertionError
 
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError, match="`always` failed"):
         check(write, always=never_writes)
 
 

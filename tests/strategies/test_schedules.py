@@ -133,8 +133,8 @@ def test_shrinks_to_fault_and_recovery():
     def check(schedule):
         if Happening("resume", (2,)) in schedule:
             failures.append(schedule)
-            raise AssertionError
+            raise AssertionError("node 2 has resumed")
 
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError, match="node 2 has resumed"):
         check()
     assert failures[-1] == (Happening("pause", (2,)), Happening("resume", (2,)))
