@@ -1,5 +1,7 @@
 """Every command shows the control characters in a peer's text as backslash escapes."""
 
+import secrets
+import socket
 import subprocess
 from dataclasses import replace
 from unittest import mock
@@ -8,8 +10,10 @@ import pytest
 from click.testing import CliRunner
 from prometheus_client import generate_latest
 
+from harness.waiting import DEADLINE
 from tests.check.configurations import conf
 from tests.cli.command import start
+from tests.running.support import Run
 from votequorum_ipc import Cmap, Library, ValueType, watch_quorum
 from votequorum_ipc.blocking import Cpg
 from votequorum_ipc.cli import holder
@@ -133,14 +137,6 @@ def test_checked_configuration_is_escaped(tmp_path, monkeypatch, arguments):
 # --- Long-running commands ---
 
 
-def first_line_with(text, *arguments):
-    with start(*arguments, stdout=subprocess.PIPE) as process:
-        line = next(line for line in process.stdout if text in line)
-        process.terminate()
-        process.wait()
-    return line
-
-
 async def test_metric_labels_are_escaped(cluster):
     overview = await read_once(cluster.address(1))
     assert_escaped(generate_latest(CorosyncCollector(lambda: overview)).decode())
@@ -154,13 +150,33 @@ def test_warning_is_escaped(capfd):
 
 def test_ballot_is_escaped(cluster, tmp_path):
     options = ["--name", f"disk{RESET}", "--exec", f"false {RESET}", "--state-dir", str(tmp_path)]
-    assert_escaped(first_line_with("false", "qdevice", "run", *options, "--address", cluster.address(2)))
+    with start(
+        "qdevice", "run", *options, "--address", cluster.address(2), stdout=subprocess.PIPE
+    ) as process:
+        assert_escaped(next(line for line in process.stdout if "false" in line))
+        process.terminate()
+        process.wait(DEADLINE)
 
 
 def test_hook_environment_is_escaped(cluster):
     cluster.kill(2)
-    options = ["--shell", "--exec", 'printf "hook: %s\\n" "$QUORUM_REASON"', "--patience", "60"]
-    assert_escaped(first_line_with("hook: ", "monitor", *options, "--address", cluster.address(1)))
+    options = ["--exec", "printenv QUORUM_REASON", "--patience", "60"]
+    with start("monitor", *options, "--address", cluster.address(1), stderr=subprocess.PIPE) as process:
+        assert_escaped(process.stderr.readline())
+        process.terminate()
+        process.wait(DEADLINE)
+
+
+def test_systemd_status_is_escaped(cluster):
+    cluster.kill(2)
+    environment = {"NOTIFY_SOCKET": f"@escaping-{secrets.token_hex(8)}"}
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.bind(environment["NOTIFY_SOCKET"].replace("@", "\0"))
+        systemd.settimeout(DEADLINE)
+        with Run(cluster.address(1), "--", "true", environment=environment):
+            while "missing" not in (status := systemd.recv(4096).decode()):
+                pass
+    assert_escaped(status)
 
 
 async def test_monitor_notices_are_escaped(cluster):

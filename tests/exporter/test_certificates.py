@@ -1,9 +1,8 @@
 """`Certificates` reloads only changed files, and prompts for a passphrase only at startup."""
 
-import ssl
-from pathlib import Path
 import getpass
 import shutil
+import ssl
 import subprocess
 
 import pytest

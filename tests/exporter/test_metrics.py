@@ -1,10 +1,12 @@
 """Which samples the exporter derives from a node's state. An unknown value has no sample."""
 
 from dataclasses import replace
+from unittest import mock
 
 from prometheus_client import generate_latest
 
 from tests.node.support import TOKEN_AGE
+from votequorum_ipc import Cmap, Library
 from votequorum_ipc.cluster import ClusterConfig, NodeConfig
 from votequorum_ipc.exporter.serving import Poller
 from votequorum_ipc.node.overview import Observer
@@ -66,3 +68,21 @@ async def test_checksum_depends_only_on_configuration(autojump_clock, cluster):
     assert value(await scrape_of(cluster, 2), "configuration_checksum") == checksum
     async with simulated_cluster(config=replace(cluster.config, wait_for_all=True)) as other:
         assert value(await scrape_of(other), "configuration_checksum") != checksum
+
+
+async def test_no_all_clear_without_node_list(autojump_clock, cluster, monkeypatch):
+    monkeypatch.setattr(Cmap, "initialize", mock.Mock(side_effect=Library("cmap has failed")))
+    scrape = await scrape_of(cluster)
+    assert value(scrape, "service_up", service="cmap") == 0
+    assert [name for name, _ in scrape if "_configuration_" in name] == []
+
+
+async def test_durations_are_in_seconds(autojump_clock, cluster):
+    cluster.set_statistic(1, "stats.srp.mtt_rx_token", 250)
+    cluster.link(1, 2, latency=0.5)
+    cluster.schedule_miss(1, 1)
+    cluster.schedule_miss(1, 2)
+    scrape = await scrape_of(cluster)
+    assert value(scrape, "token_interval_seconds") == 0.25
+    assert value(scrape, "link_latency_seconds", node_id="2", node="node2", link="0") == 0.5
+    assert value(scrape, "scheduling_miss_delay_seconds") == 2

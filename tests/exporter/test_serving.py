@@ -78,6 +78,21 @@ async def test_slow_client_is_disconnected(mock_clock, connect):
     assert await response_to(REQUEST, client) == b""
 
 
+async def test_blocked_response_times_out(mock_clock, connect, monkeypatch):
+    is_blocked = trio.Event()
+
+    async def block(stream, data):
+        is_blocked.set()
+        await trio.sleep_forever()
+
+    client = await connect()
+    monkeypatch.setattr(trio.SocketStream, "send_all", block)
+    await client.socket.send(REQUEST)
+    await is_blocked.wait()
+    mock_clock.jump(CLIENT_TIMEOUT)
+    assert await client.receive_some() == b""
+
+
 async def test_excess_client_replaces_oldest(mock_clock, connect):
     clients = [await connect() for _ in range(MAX_CLIENTS + 2)]
     assert [bool(await response_to(REQUEST, client)) for client in clients[:3]] == [False, False, True]

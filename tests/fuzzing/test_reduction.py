@@ -35,6 +35,12 @@ def test_connect_to_same_service_is_removed():
     assert fewer_steps([first, second, "x"], lambda steps: "x" in steps) == (first, "x")
 
 
+def test_connect_to_other_service_stays():
+    """Without it, the request would reach the first service."""
+    first, second = Connect(0, "cfg"), Connect(0, "cmap")
+    assert fewer_steps([first, "a", second, "x"], lambda steps: "x" in steps) == (first, second, "x")
+
+
 def test_time_limit_ends_reduction(monkeypatch):
     monkeypatch.setattr(reduction, "REDUCTION_LIMIT", -1)
     assert fewer_steps("abx", lambda steps: "x" in steps) == tuple("abx")

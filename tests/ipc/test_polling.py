@@ -135,3 +135,32 @@ async def test_lone_request_is_not_queued(waiting, edges):
     waiting.start(mock.sentinel.call)
     waiting.exchange.send_immediately.assert_called_once_with(mock.sentinel.call)
     waiting.exchange.queue.assert_not_called()
+
+
+async def test_concurrent_request_joins_batch(resources, edges):
+    """The request arrives while the task that does the I/O is awake, so that task sends it."""
+
+    def start_request():
+        waiting.exchange.reset_mock()
+        waiting.start(mock.sentinel.call)
+        assert waiting.exchange.method_calls == [mock.call.queue([mock.sentinel.call])]
+
+    backend = mock.AsyncMock()
+    backend.let_others_run.side_effect = start_request
+    waiting = Waiting(resources, edges, backend)
+    for _ in range(2):
+        await poll_delays(waiting, edges, 1)
+    assert backend.let_others_run.call_count == 2
+
+
+async def test_wait_for_event_does_not_spin(waiting, edges):
+    waiting.exchange.expects_response.return_value = False
+    await poll_delays(waiting, edges, 1)
+    assert waiting.exchange.receive.call_count < 10
+
+
+async def test_poll_consumes_edges_before_receiving(waiting, resources):
+    """Anything that arrives later then triggers a new edge. Receiving can make room for queued requests."""
+    waiting.poll()
+    has_hung_up = resources.consume_edges.return_value
+    assert waiting.exchange.method_calls == [mock.call.receive(has_hung_up=has_hung_up), mock.call.send()]

@@ -63,7 +63,9 @@ def test_reload_is_applied_as_a_whole():
 def test_first_sign_of_ring_voids_decision():
     announced = Announced([].append, {}, QuorumType.SET, by_quorum=True)
     ring = RingId(1, 4)
-    announced.apply([nodelist(ring, (1, 2)), QuorumV1Notification(quorate=True, ring_id=ring, members=(1, 2))])
+    announced.apply(
+        [nodelist(ring, (1, 2)), QuorumV1Notification(quorate=True, ring_id=ring, members=(1, 2))]
+    )
     assert not announced.undecided
     announced.apply([QuorumNodelistNotification(RingId(1, 8), (1,), joined=(), left=(2,))])
     assert announced.undecided

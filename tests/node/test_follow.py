@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from votequorum_ipc import RingId, NodelistNotification
-from unittest import mock
-from votequorum_ipc.node.announced import Announced
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from typing import Any, NoReturn
+from unittest import mock
 
 import pytest
 import trio
@@ -34,10 +32,12 @@ from votequorum_ipc import (
     Library,
     MembershipChanged,
     NodeInfo,
+    NodelistNotification,
     NodeVotesChanged,
     Quorum,
     QuorumChanged,
     QuorumState,
+    RingId,
     TryAgain,
     Votequorum,
     VotesChanged,
@@ -47,6 +47,7 @@ from votequorum_ipc import (
 from votequorum_ipc._runtime.backend import steady_time
 from votequorum_ipc.daemon import ServerConnection
 from votequorum_ipc.node import follow, ring_check
+from votequorum_ipc.node.announced import Announced
 from votequorum_ipc.node.failover import FailoverTimes
 from votequorum_ipc.node.follow import Follower, open_follower
 from votequorum_ipc.testing import simulated_cluster
@@ -456,7 +457,9 @@ async def test_quorum_service_must_agree(mock_clock, cluster, monkeypatch):
             await follower.poll(deferred_after=60)
 
 
-@pytest.mark.parametrize("changed", [{"ring_id": RingId(1, 400)}, {"members": (1, 2)}], ids=["ring", "members"])
+@pytest.mark.parametrize(
+    "changed", [{"ring_id": RingId(1, 400)}, {"members": (1, 2)}], ids=["ring", "members"]
+)
 async def test_resent_membership_must_agree(mock_clock, cluster, monkeypatch, changed):
     next_event = Votequorum.next_event_nowait
 
@@ -477,6 +480,3 @@ async def test_interrupted_drain_requires_reconnect(mock_clock, cluster):
             follower.drain()
         with pytest.raises(Library, match="interrupted the processing"):
             follower.drain()
-
-
-

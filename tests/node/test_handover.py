@@ -1,10 +1,9 @@
 """Tests the rule by which the iterating task gets a view."""
 
-from votequorum_ipc import QuorumChanged
 import pytest
 
 from tests.node.support import NOT_QUORATE, QUORATE, UNKNOWN
-from votequorum_ipc import Connected, ExpectedVotesChanged, QuorumView, cluster_status
+from votequorum_ipc import Connected, ExpectedVotesChanged, QuorumChanged, QuorumView, cluster_status
 from votequorum_ipc.node.handover import Handover, Origin
 from votequorum_ipc.testing import simulated_cluster
 

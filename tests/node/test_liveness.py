@@ -228,3 +228,63 @@ def test_reconnecting_keeps_deadline(liveness):
     deadline = liveness.on_query(1)
     liveness.on_loss()
     assert liveness.on_query(2) == deadline
+
+
+def test_earlier_suspend_does_not_age_result(liveness):
+    liveness.on_response(1, suspended=60)
+    liveness.on_result(1, confirmed_at=1)
+    assert liveness.is_recent(2, suspended=60)
+
+
+def test_absence_counts_from_last_response(liveness):
+    liveness.on_response(100, suspended=0)
+    liveness.on_timeout(102)
+    assert liveness.on_response(102.5, suspended=0) is None
+
+
+def test_late_response_ends_hang(liveness):
+    liveness.on_timeout(2.5)
+    assert liveness.is_hung
+    liveness.on_progress(3)
+    assert not liveness.is_hung
+    assert liveness.on_cancel(3, is_silent=False) > 0
+
+
+def test_much_later_retry_gets_own_timeout(liveness):
+    liveness.on_pending(1)
+    assert liveness.on_query(60) == 60 + liveness.timeout
+
+
+def test_handshake_silence_ends_at_cancellation(liveness):
+    liveness.on_loss()
+    assert liveness.on_connect(10) == 0
+    liveness.on_cancel(10.5, is_silent=True)
+    assert liveness.on_connect(11) == 0.5
+
+
+def test_overdue_handshake_outlasts_cancellation(liveness):
+    """Otherwise, a caller with a short timeout would never learn that corosync hangs."""
+    liveness.on_loss()
+    liveness.on_connect(10)
+    assert liveness.on_cancel(12, is_silent=True) > liveness.timeout
+
+
+def test_pending_decision_is_polled_quickly_at_first(liveness):
+    for now, next_query in [(1, 1.1), (1.95, 2), (2, 2.5)]:
+        liveness.on_pending(now)
+        assert liveness.next_query == next_query
+
+
+def test_timeout_ends_retries(liveness):
+    liveness.on_busy(1, delay=0.1)
+    liveness.on_timeout(2.5)
+    assert (liveness.is_retrying, liveness.next_query) == (False, 2.5)
+
+
+@pytest.mark.parametrize("was_querying", [False, True])
+def test_lost_connection_extends_grace_period(liveness, was_querying):
+    """Only a handshake can tell a crash from a hang."""
+    if was_querying:
+        liveness.on_query(1)
+    liveness.on_loss()
+    assert liveness.on_cancel(1.1, is_silent=True) == pytest.approx(0.2)

@@ -1,11 +1,11 @@
 """Tests for `cluster_status` and `Overview`. The tests of the `status` command cover most of the results."""
 
-from votequorum_ipc.node import overview
-from votequorum_ipc.testing import simulated_cluster
 import trio
-from votequorum_ipc import Timeout
+
 from harness.daemon import Daemon
 from votequorum_ipc import ClusterStatus, cluster_status
+from votequorum_ipc.node import overview
+from votequorum_ipc.testing import simulated_cluster
 
 
 async def test_status_of_a_one_node_cluster_is_correct(daemon: Daemon) -> None:
@@ -27,7 +27,10 @@ async def test_status_is_reread_after_links(autojump_clock, cluster, monkeypatch
 
 
 async def test_observer_requires_provider(autojump_clock):
-    async with simulated_cluster(1, provider="") as cluster, overview.Observer(cluster.address(1)) as observer:
+    async with (
+        simulated_cluster(1, provider="") as cluster,
+        overview.Observer(cluster.address(1)) as observer,
+    ):
         assert (await observer.read()).status is None
 
 

@@ -26,7 +26,7 @@ class Node:
         self.cpg_error = None
         services = mock.Mock()
         services.statistics.call.side_effect = lambda function: function(self)
-        with mock.patch.object(ring_check, "TokenProbe", lambda services: Probe(self)):
+        with mock.patch.object(ring_check, "TokenProbe", side_effect=lambda services: Probe(self)):
             self.check = ring_check.RingCheck(services)
 
     async def get_all(self, keys):
@@ -85,6 +85,16 @@ async def test_probe_from_before_recovery_does_not_count(autojump_clock, node, r
     assert not await node.is_intact(ring)
 
 
+async def test_wakeup_join_is_no_proof(autojump_clock, node):
+    """The second check after a pause sends a join, but only to make an idle token move."""
+    node.check.pauses.on_resume(-1, FAILOVER)
+    for _ in range(2):
+        assert not await node.is_intact()
+    node.complete_joins()
+    node.statistics[TOKEN_COUNT] += 1
+    assert not await node.is_intact()
+
+
 async def test_new_ring_ends_doubt_without_cpg(autojump_clock, node):
     node.cpg_error = Library("cpg is not running")
     node.statistics[RECOVERY_COUNT] += 1
@@ -125,6 +135,14 @@ async def test_new_ring_dates_from_previous_poll(autojump_clock, node, interval,
     await trio.sleep(interval)
     node.statistics[RING_COUNT] += 1
     assert await node.is_intact(NEXT_RING) is is_intact
+
+
+@pytest.mark.parametrize("ring_count", [4, 5], ids=["cleared", "unchanged"])
+async def test_token_stays_lost_without_new_ring(autojump_clock, node, ring_count):
+    node.statistics |= {TOKEN_AGE: 9000, RING_COUNT: 5}
+    assert not await node.is_intact()
+    node.statistics[RING_COUNT] = ring_count
+    assert not await node.is_intact()
 
 
 async def test_ring_before_next_loss_is_no_evidence(autojump_clock, node):

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from unittest import mock
 from functools import partial
+from unittest import mock
 
 import pytest
 import trio

@@ -1,6 +1,5 @@
 """What a `QuorumDevice` learns from corosync, and which view a vote belongs to."""
 
-from votequorum_ipc import ValueType
 import os
 from dataclasses import replace
 from unittest import mock
@@ -8,7 +7,6 @@ from unittest import mock
 import pytest
 
 from votequorum_ipc import Cmap, Exist, Library, MessageError, Timeout, TryAgain
-from votequorum_ipc.cluster import ClusterConfig
 from votequorum_ipc.qdevice import Lease, QuorumDevice
 from votequorum_ipc.qdevice import device as device_module
 from votequorum_ipc.qdevice.upstream import find_corosync_qdevice
@@ -21,7 +19,7 @@ DEVICE = DeviceConfig(votes=1, timeout=20_000, sync_timeout=100_000)
 
 @pytest.fixture
 async def cluster():
-    async with simulated_cluster(2, device=DEVICE) as cluster:
+    async with simulated_cluster(2, device=DEVICE, expected_votes=3) as cluster:
         yield cluster
 
 
@@ -55,8 +53,8 @@ async def test_changed_node_votes_make_minority(autojump_clock, cluster, device)
     cluster.kill(2)
     assert await lease(await device.next_view())
     await device.cast(False)
-    async with Cmap.initialize(address=cluster.address(1)) as cmap:
-        await cmap.set("nodelist.node.1.quorum_votes", 2, ValueType.UINT32)
+    first, second = cluster.config.nodes
+    cluster.reload(replace(cluster.config, nodes=(first, replace(second, votes=2))))
     await device.cast(False)
     assert not await lease(await device.next_view())
 
@@ -107,6 +105,3 @@ async def test_unread_statistics_prove_no_absence(cluster, monkeypatch):
     monkeypatch.setattr(Cmap, "keys", mock.AsyncMock(side_effect=Library("connection lost")))
     with pytest.raises(Library, match="connection lost"):
         await find_corosync_qdevice(cluster.address(1), None)
-
-
-

@@ -5,7 +5,6 @@ In each scenario, the link breaks, and node 1's device changes its vote before t
 
 from __future__ import annotations
 
-from votequorum_ipc.qdevice.last_vote import LastVote
 from functools import partial
 
 import pytest
@@ -14,6 +13,7 @@ import trio.testing
 
 from votequorum_ipc import NotExist, Votequorum
 from votequorum_ipc.qdevice import QuorumDevice, run_qdevice
+from votequorum_ipc.qdevice.last_vote import LastVote
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster
 
 from .support import no, yes

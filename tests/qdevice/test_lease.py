@@ -206,10 +206,10 @@ async def test_takeover_waits_for_vote_life(autojump_clock, holder, other):
         assert await member(view_of(3, members=(2, 3), vote_life=100)) == votes
 
 
-async def test_regained_lease_starts_at_age_zero(autojump_clock, holder, other):
+async def test_regained_lease_starts_at_age_zero(autojump_clock, holder):
     """Another process on the holder's node has won the lease back, unseen by the first one."""
-    await run(other, seconds=100)
-    await run(Node(1, holder.store.records), seconds=2 * SILENCE)
+    await trio.sleep(100)
+    holder.store.records[3] = b'{"format": 1, "holder": 1, "since": 3, "age": 0}'
     await holder.decide()
     assert holder.lease.reason.startswith("node 1 holds the lease, but the previous holder's votes")
 

@@ -5,7 +5,6 @@ The clock stands still, so a test hangs if a call waits for a timeout.
 
 from __future__ import annotations
 
-from votequorum_ipc.qdevice import Timeouts
 import logging
 from functools import partial
 
@@ -17,7 +16,7 @@ from votequorum_ipc import Access, MessageError
 from votequorum_ipc.daemon import listener
 from votequorum_ipc.daemon.services.cpg import CpgService
 from votequorum_ipc.node import token_probe
-from votequorum_ipc.qdevice import QuorumDevice, run_qdevice
+from votequorum_ipc.qdevice import QuorumDevice, Timeouts, run_qdevice
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster
 
 from .support import ALIVE, CAST

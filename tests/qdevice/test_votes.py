@@ -5,9 +5,13 @@ from __future__ import annotations
 import re
 from dataclasses import replace
 
+import pytest
+
+from votequorum_ipc import NodeInfo, NodeState
 from votequorum_ipc.node.votes import ConfiguredVotes
 
 from .small_clusters import can_coexist, can_split, cmap_keys, configurations, partitions, small_clusters
+from .support import CAST
 
 
 @small_clusters
@@ -42,3 +46,18 @@ def test_complete_cluster_loses_no_failover(votes: tuple[int, ...]) -> None:
             if partition.was_complete:
                 refuses = bool(configured.minority_reason(partition.members, partition.without_vote))
                 assert refuses != partition.with_vote.quorate, (config, partition)
+
+
+@pytest.mark.parametrize(
+    ("members", "counted_votes", "is_minority"),
+    [
+        pytest.param([1], 2, True, id="exactly half"),
+        pytest.param([1, 2], 2, False, id="getinfo lags"),
+        pytest.param([1], 3, False, id="after setvotes"),
+    ],
+)
+def test_minority_uses_higher_count(members, counted_votes, is_minority):
+    """`counted_votes` is the total that getinfo reports, which includes the device's vote."""
+    configured = ConfiguredVotes({1: 1, 2: 1, 3: 1}, device=1, initial_expected=3, tracking=False)
+    info = NodeInfo(1, NodeState.MEMBER, 1, 3, 3, counted_votes, 2, CAST, 1, "device")
+    assert bool(configured.minority_reason(members, info)) == is_minority

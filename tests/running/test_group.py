@@ -1,10 +1,11 @@
 """Tests how `LockGroup` translates CPG events into calls to its `Contender`."""
 
+from contextlib import aclosing
 from unittest import mock
 
 import pytest
 
-from votequorum_ipc import CpgConfchg, CpgTotemConfchg, FailedOperation, RingId
+from votequorum_ipc import Cpg, CpgConfchg, CpgTotemConfchg, FailedOperation, RingId
 from votequorum_ipc.running.group import LockGroup
 
 RING = RingId(1, 8)
@@ -38,3 +39,16 @@ async def test_lock_closes_cleanly_despite_cpg_error():
     group._connections.push_async_callback(close)
     await group.aclose()
     close.assert_awaited_once()
+
+
+@pytest.mark.parametrize("event", [INITIAL_RING, JOINED], ids=["ring", "join"])
+async def test_reconnect_needs_new_ring_and_join(cluster, event):
+    contender = mock.Mock()
+    group = LockGroup("lock", cluster.address(1))
+    for events in ([INITIAL_RING, JOINED], [event]):
+        async with aclosing(await group.connect()):
+            assert (group.decision, group.config_changed) == (None, True)
+            with mock.patch.object(Cpg, "next_event_nowait", side_effect=[*events, None]):
+                group.dispatch(contender)
+            group.config_changed = False
+    contender.on_ring.assert_called_once()

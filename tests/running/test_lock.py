@@ -496,13 +496,19 @@ async def holder(virtual_time, cluster):
         yield permit
 
 
-async def test_final_release_hands_lock_over(virtual_time, cluster, holder):
+@pytest.mark.parametrize("by_supervisor", [False, True])
+async def test_final_release_hands_lock_over(virtual_time, cluster, holder, by_supervisor):
     async with aclosing(LockPermit("web", stop_within=1, address=cluster.address(2))) as standby:
         await _permissions_during(standby, 1)
         await _permissions_during(holder, 1)
         await _until_reason(standby, "node1 holds the lock")
-        await holder.release(final=True)
-        assert (await _permissions_during(standby, 1))[-1].reason == "this node holds the lock"
+        if by_supervisor:
+            await holder.aclose()
+            await holder.release_in_supervisor()
+        else:
+            await holder.release(final=True)
+        with trio.fail_after(1):
+            await _until_reason(standby, "this node holds the lock")
 
 
 async def test_expired_lease_is_not_released_early(virtual_time, holder):
@@ -542,6 +548,13 @@ async def test_restart_rereads_settings(virtual_time, cluster, holder):
     cluster.kill(1)
     cluster.up(1)
     assert (await _until_reason(holder, "last_man_standing allows two partitions")).deadline is None
+
+
+async def test_malformed_message_is_ignored(virtual_time, cluster, holder):
+    async with Cpg.initialize(address=cluster.address(2)) as stranger:
+        await stranger.join("votequorum-ipc:web")
+        await stranger.mcast(b"garbage")
+        assert (await _permissions_during(holder, 2))[-1].reason == "this node holds the lock"
 
 
 async def test_other_name_is_other_lock(virtual_time, cluster, holder):
@@ -640,3 +653,8 @@ def test_lock_messages_match_version_0_1(kind: MessageKind, word: bytes) -> None
     message = Message(kind, "a1", RingId(1, 8), 2.5, Terms(18.6, 10.0, 16.0))
     assert encode(message) == raw
     assert decode(raw) == message
+
+
+def test_later_release_may_extend_message():
+    raw = b'{"says": "holds", "id": "a1", "ring": null, "sent": 0, "terms": [1, 2, 3, 4], "new": 5}'
+    assert decode(raw) == Message(MessageKind.HOLD, "a1", None, 0, Terms(1, 2, 3))

@@ -141,6 +141,14 @@ def test_longest_quiet_period_applies(kind, lease, wait):
     assert next_claim(member, since=7) == 7 + wait
 
 
+def test_slowest_peer_sets_quiet_period():
+    member = newcomer()
+    receive(member, HOLD, at=0, node=2, terms=replace(TERMS, lease=LEASE + 20))
+    receive(member, CLAIM, at=0, node=3)
+    member.tick(1)
+    assert member.reason.startswith(f"waiting up to {QUIET_PERIOD + 20} s")
+
+
 def test_peer_terms_outlast_ring():
     """The peer may have renewed its long lease, unheard, until the new ring formed."""
     member = newcomer()
@@ -217,6 +225,21 @@ def test_confirmed_heartbeat_is_no_claim():
     assert member.deadline is None
 
 
+def test_lost_claim_wins_nothing():
+    member = claimant(DEVICE_TERMS)
+    confirm(member, HEARTBEAT, at=0)
+    assert member.deadline is None
+
+
+def test_claim_grants_only_one_lease():
+    member = holder()
+    member.terms = replace(TERMS, lease=1)
+    member.tick(0)
+    member.tick(1)
+    confirm(member, CLAIM, at=1)
+    assert member.deadline is None
+
+
 def test_new_ring_cancels_claim():
     member = claimant()
     echo(member, CLAIM, at=0)
@@ -228,7 +251,7 @@ def test_late_confirmation_grants_no_lease():
     member = claimant()
     echo(member, CLAIM, at=0)
     echo(member, CLAIM, at=LEASE)
-    assert member.deadline is None
+    assert (member.deadline, member.needs_release) == (None, False)
 
 
 def test_unsafe_configuration_stops_claims():
@@ -255,6 +278,12 @@ def test_other_stop_timeout_is_fatal(stop_within):
 
 
 # --- The lease ---
+
+
+def test_holder_announces_itself():
+    member = holder()
+    assert member.outgoing[-1].kind is HOLD
+    assert tick(member, at=1) == [HOLD]
 
 
 def test_only_confirmed_message_renews():
@@ -307,6 +336,12 @@ def test_quorum_loss_ends_lease():
     member = holder()
     join(member, NEXT_RING, at=1, quorate=False)
     assert (member.deadline, member.reason) == (None, "this node has lost quorum")
+
+
+def test_unsafe_configuration_ends_lease():
+    member = holder()
+    member.set_unsafe("two_node is set")
+    assert (member.deadline, member.needs_release) == (None, True)
 
 
 def test_lease_outlasts_corosync_restart():
@@ -399,10 +434,10 @@ def test_heartbeats_only_with_device():
     assert tick(newcomer(TERMS), at=1) == []
 
 
-@pytest.mark.parametrize(("released_at", "sent"), [(2, HEARTBEAT), (3, CLAIM)])
+@pytest.mark.parametrize(("released_at", "sent"), [(102, HEARTBEAT), (103, CLAIM)])
 def test_newcomer_distrusts_early_release(released_at, sent):
-    member = newcomer(DEVICE_TERMS)
-    receive(member, HOLD, at=1)
+    member = newcomer(DEVICE_TERMS, at=100)
+    receive(member, HOLD, at=101)
     receive(member, STOPPED, at=released_at)
     assert tick(member, at=released_at) == [sent]
 
@@ -460,3 +495,9 @@ def test_freeze_in_majority_affects_next_ring():
     join(member, NEXT_RING, at=4)
     confirm(member, HOLD, at=4, ring=NEXT_RING)
     assert member.deadline == 3 + LEASE
+
+
+def test_freeze_in_majority_does_not_delay_claim():
+    member = newcomer(DEVICE_TERMS)
+    member.majority_ring = RING
+    assert next_claim(member, since=3) == QUIET_PERIOD + DEVICE_TIME

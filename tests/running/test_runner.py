@@ -188,6 +188,12 @@ async def test_watchdog_gets_every_deadline(virtual_time):
     assert permit.deadlines[:5] == [10, 20, 15, 0, math.inf]
 
 
+async def test_work_stops_at_deadline(virtual_time):
+    virtual_time.jump(5)
+    await ScriptedPermit(Permission(10, "yes")).run(None, "done")
+    assert virtual_time.current_time() == 10
+
+
 async def test_late_renewal_does_not_count(virtual_time):
     class SuspendedPermit(ScriptedPermit):
         async def next_permission(self):

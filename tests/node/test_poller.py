@@ -1,0 +1,64 @@
+"""When a watcher's `Poller` considers its last result valid, and when it reports a doubt without waiting."""
+
+from contextlib import aclosing
+
+import pytest
+import trio
+import trio.testing
+
+from tests.node.support import TOKEN_AGE
+from votequorum_ipc.node.liveness import DEFAULT_TIMEOUT
+from votequorum_ipc.node.poller import Poller
+from votequorum_ipc.node.ring_check import RingCheck
+from votequorum_ipc.node.services import Services
+
+
+@pytest.fixture
+def timeout():
+    return DEFAULT_TIMEOUT
+
+
+@pytest.fixture
+async def poller(cluster, timeout):
+    """Node 1's poller, which has just reported quorum."""
+    async with (
+        aclosing(Services(cluster.address(1))) as services,
+        aclosing(Poller(services, timeout, decision_timeout=1, record=[].append)) as poller,
+    ):
+        assert (await poller.query(relied_on=None)).quorate
+        assert poller.is_up_to_date()
+        yield poller
+
+
+async def test_notification_voids_result(autojump_clock, cluster, poller):
+    cluster.kill(3)
+    await trio.testing.wait_all_tasks_blocked()
+    assert not poller.is_up_to_date()
+    assert poller.is_due()
+
+
+async def test_retry_voids_result(autojump_clock, cluster, poller):
+    cluster.set_statistic(1, TOKEN_AGE, 9000)
+    assert await poller.query(relied_on=None) is None
+    assert not poller.is_up_to_date()
+    assert not poller.is_recent(poller.queried_at)
+
+
+async def test_slow_query_shortens_validity(autojump_clock, poller, monkeypatch):
+    """A result is valid for 2.5 s from corosync's confirmation."""
+
+    async def slow_check(*args):
+        await trio.sleep(2)
+        return True
+
+    monkeypatch.setattr(RingCheck, "is_intact", slow_check)
+    assert (await poller.query(relied_on=None)).quorate
+    await trio.sleep(1)
+    assert not poller.is_up_to_date()
+
+
+@pytest.mark.parametrize(("timeout", "is_reported"), [(DEFAULT_TIMEOUT, True), (30, False)])
+async def test_lost_token_is_urgent_by_default(autojump_clock, cluster, poller, is_reported):
+    cluster.set_statistic(1, TOKEN_AGE, 9000)
+    status = await poller.query(relied_on=cluster.model.node(1).ring_id)
+    assert (status is not None) == is_reported
