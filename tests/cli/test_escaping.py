@@ -125,13 +125,16 @@ def test_trace_summary_is_escaped(tmp_path):
     assert_escaped(output_of("trace", "--summary", "--read", str(tmp_path / "trace")))
 
 
-@pytest.mark.parametrize("arguments", ["--faults 1 theirs", "--together ours theirs", "--from ours theirs"])
+@pytest.mark.parametrize(
+    "arguments", ["--faults 1 ours theirs", "--from ours theirs", "--together ours theirs"]
+)
 def test_checked_configuration_is_escaped(tmp_path, monkeypatch, arguments):
+    """The file's name and one of its values contain `RESET`."""
     monkeypatch.chdir(tmp_path)
-    (tmp_path / "ours").write_text(conf(1))
-    theirs = conf(2, f"key{RESET}: 1").replace("nodeid: 2", f"nodeid: 2\nname: {RESET}")
-    (tmp_path / "theirs").write_text(theirs)
-    assert_escaped(output_of("check", *arguments.split()))
+    (tmp_path / "ours").write_text(conf(2))
+    device = ["device {", "model: net", "votes: 1", "net {", f"host: qnetd{RESET}", "}", "}"]
+    (tmp_path / f"theirs{RESET}").write_text(conf(2, *device))
+    assert_escaped(output_of("check", *f"{arguments}{RESET}".split()))
 
 
 # --- Long-running commands ---
