@@ -55,24 +55,24 @@ class Codec:
 
     def _valid(self, frame: Frame) -> None:
         data = frame.data
-        assert frame.layout.decode(data)._asdict() == frame.fields
-        assert message_id(data) == frame.layout.id
+        assert frame.layout.decode(data)._asdict() == frame.fields, "wrong values"
+        assert message_id(data) == frame.layout.id, "wrong message id"
         header = {"id": frame.layout.id, "size": len(data)}
-        assert frame.layout.construct.build({**header, **frame.fields}) == data
+        assert frame.layout.construct.build({**header, **frame.fields}) == data, "wrong encoding"
 
     def _almost_valid(self, case: AlmostValid) -> None:
         decoded = decode_in_bounded_memory(case.layout, case.data)
         if case.lie in ALWAYS_REJECTED:
             assert isinstance(decoded, MessageError), decoded
         if case.lie is Lie.PADDING:
-            assert decoded == case.layout.decode(case.frame.data)
+            assert decoded == case.layout.decode(case.frame.data), "padding changes the result"
         check_decoding(case.layout, case.data)
         self._headers(case.data)
 
     def _headers(self, data: bytes) -> None:
         for read in (message_id, reply_error):
             found = outcome(read, data)
-            assert isinstance(found, int) or found.field
+            assert isinstance(found, int) or found.field, "header error has no field"
 
 
 def outcome(read: Any, data: bytes) -> Any:
@@ -91,7 +91,7 @@ def decode_in_bounded_memory(layout: Layout, data: bytes) -> Any:
         _, peak = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
-    assert peak <= MAX_BASE_MEMORY + MAX_MEMORY_PER_BYTE * len(data), peak
+    assert peak <= MAX_BASE_MEMORY + MAX_MEMORY_PER_BYTE * len(data), f"allocated {peak} bytes"
     return decoded
 
 
@@ -99,11 +99,11 @@ def check_decoding(layout: Layout, data: bytes) -> None:
     """Check that `decode` either agrees with `Construct.parse`, or raises an error that names a field."""
     decoded = outcome(layout.decode, data)
     if isinstance(decoded, MessageError):
-        assert decoded.field
-        assert decoded.field in str(decoded)
+        assert decoded.field, "decoding error has no field"
+        assert decoded.field in str(decoded), "error text omits the field"
         return
     parsed = layout.construct.parse(data)
-    assert {name: plain(parsed[name]) for name in layout.record._fields} == decoded._asdict()
+    assert {name: plain(parsed[name]) for name in layout.record._fields} == decoded._asdict(), "wrong values"
 
 
 def plain(value: Any) -> Any:
@@ -122,7 +122,7 @@ def _session() -> Iterator[Codec]:
             # The body of an error response is uninitialized data.
             if layout is not None and ("error" not in layout.fields or reply_error(frame.data) in (0, 1)):
                 check_decoding(layout, frame.data)
-                assert not isinstance(outcome(layout.decode, frame.data), MessageError), frame
+                assert not isinstance(outcome(layout.decode, frame.data), MessageError), f"rejected {frame}"
     yield codec
 
 

@@ -91,7 +91,7 @@ class HostileServer:
         for service in USES:
             before = _open_resources()
             run_client(case, service)
-            assert _open_resources() == before
+            assert _open_resources() == before, "the client has leaked a file descriptor or a mapping"
 
 
 def run_client(case: ServerScript, service: str) -> list[str]:

@@ -100,12 +100,12 @@ class Rings:
         model = Model(ring_words(case.max_msg_size))
         for step in case.steps:
             _apply_with_model(step, writer, reader, model)
-            assert reader.queued() == len(model.published)
+            assert reader.queued() == len(model.published), "wrong queue length"
         if not case.lies:
             writer.publish(model.publish())
             while model.published:
-                assert reader.read() == model.published.popleft()
-            assert reader.read() is None
+                assert reader.read() == model.published.popleft(), "wrong result of read"
+            assert reader.read() is None, "wrong result of read"
 
     def _poke_start(self, case: RingScript) -> None:
         start = case.start % ring_words(case.max_msg_size)
@@ -130,7 +130,7 @@ def _apply(step: RingStep, writer: Ring, reader: Ring) -> bytes | bool | None:
     match step:
         case Read():
             message = reader.read()
-            assert message is None or len(message) <= reader.max_msg_size
+            assert message is None or len(message) <= reader.max_msg_size, "oversized message"
             return message
         case Publish():
             writer.publish(1)
@@ -148,17 +148,17 @@ def _apply_with_model(step: RingStep, writer: Ring, reader: Ring, model: Model) 
     match step:
         case Read():
             expected = model.published.popleft() if model.published else None
-            assert reader.read() == expected
+            assert reader.read() == expected, "wrong result of read"
         case Publish():
             writer.publish(model.publish())
         case _ if step.size > reader.max_msg_size:
             pass  # The connection rejects oversized messages before they reach the ring.
         case Put():
-            assert writer.put([step.data]) == model.write(step.data)
+            assert writer.put([step.data]) == model.write(step.data), "wrong result of put"
         case Write():
             # `write` publishes exactly one message, so publish any pending ones first.
             writer.publish(model.publish())
-            assert writer.write(step.data) == model.write(step.data)
+            assert writer.write(step.data) == model.write(step.data), "wrong result of write"
             model.publish()
 
 

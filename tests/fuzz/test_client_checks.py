@@ -162,7 +162,7 @@ def test_leaked_file_descriptor_fails(monkeypatch, handle, method):
             leaked.enter_context(tempfile.TemporaryFile())
 
         monkeypatch.setattr(handle, method, leak)
-        with pytest.raises(AssertionError):
+        with pytest.raises(AssertionError, match="has leaked"):
             check(hostile_server, ServerScript())
 
 
@@ -176,7 +176,7 @@ def test_leaked_mapping_fails(monkeypatch, handle, method):
             file.close()  # The mapping has a file descriptor of its own, so their number stays the same.
 
         monkeypatch.setattr(handle, method, leak)
-        with pytest.raises(AssertionError):
+        with pytest.raises(AssertionError, match="has leaked"):
             check(hostile_server, ServerScript())
 
 

@@ -47,20 +47,20 @@ def test_correct_codec_passes(case):
 def test_wrong_value_fails(plant, case):
     decode = SETVOTES.layout.decode
     plant(SETVOTES.layout, "decode", lambda data: decode(data)._replace(nodeid=0))
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError, match="wrong values"):
         check(case)
 
 
 def test_wrong_message_id_fails(monkeypatch):
     monkeypatch.setattr(codec, "message_id", lambda data: 99)
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError, match="wrong message id"):
         check(SETVOTES)
 
 
 def test_encoder_with_dirty_padding_fails(plant):
     data = bytes(DIRTY_PADDING)
     plant(REGISTER.layout, "encode", lambda **fields: data)
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError, match="wrong encoding"):
         check(REGISTER)
 
 
@@ -80,7 +80,7 @@ def test_rejected_padding_fails(plant):
         return decode(data)
 
     plant(REGISTER.layout, "decode", strict)
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError, match="padding changes the result"):
         check(DIRTY_PADDING)
 
 
@@ -94,7 +94,7 @@ def test_foreign_exception_fails(plant, case):
 @mutated_or_raw
 def test_error_without_field_fails(plant, case):
     plant(SETVOTES.layout, "decode", raising(MessageError("invalid")))
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError, match="decoding error has no field"):
         check(case)
 
 
@@ -104,7 +104,7 @@ def test_error_text_without_field_fails(plant):
             return "invalid"
 
     plant(SETVOTES.layout, "decode", raising(VagueError("invalid", field="votes")))
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError, match="error text omits the field"):
         check(OTHER_VOTES)
 
 
@@ -112,7 +112,7 @@ def test_error_text_without_field_fails(plant):
 @pytest.mark.parametrize("reader", ["message_id", "reply_error"])
 def test_header_error_without_field_fails(monkeypatch, case, reader):
     monkeypatch.setattr(codec, reader, raising(MessageError("invalid")))
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError, match="header error has no field"):
         check(case)
 
 
@@ -124,19 +124,19 @@ def test_large_allocation_fails(plant):
         return decode(data)
 
     plant(SETVOTES.layout, "decode", wasteful)
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError, match="allocated"):
         check(OTHER_VOTES)
 
 
 def test_rejected_recording_fails(plant):
     """A session starts by decoding the messages that were recorded from corosync."""
     plant(votequorum.GETINFO_RESPONSE, "decode", raising(MessageError("invalid", field="flags")))
-    with pytest.raises(AssertionError), codec.TARGETS[0].session():
+    with pytest.raises(AssertionError, match="rejected getinfo response"), codec.TARGETS[0].session():
         pass
 
 
 def test_misread_recording_fails(plant):
     decode = votequorum.GETINFO.decode
     plant(votequorum.GETINFO, "decode", lambda data: decode(data)._replace(nodeid=-1))
-    with pytest.raises(AssertionError), codec.TARGETS[0].session():
+    with pytest.raises(AssertionError, match="wrong values"), codec.TARGETS[0].session():
         pass

@@ -40,41 +40,41 @@ def test_correct_ring_passes(check):
 @pytest.mark.parametrize("reads", [(), (Read(),)], ids=["at the end", "in a step"])
 def test_changed_message_fails(check, change_result, reads):
     change_result("read", lambda message: message and message[::-1])
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError, match="wrong result of read"):
         check(Write(8, 1), *reads)
 
 
 def test_unpublished_message_is_compared(check, change_result):
     change_result("read", lambda message: message and message[::-1])
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError, match="wrong result of read"):
         check(Put(8, 1))
 
 
 @pytest.mark.parametrize("lies", [(), HARMLESS_LIE], ids=["at the end", "in a step"])
 def test_invented_message_fails(check, change_result, lies):
     change_result("read", lambda message: b"")
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError, match="wrong result of read"):
         check(*[Read()] * len(lies), lies=lies)
 
 
 @pytest.mark.parametrize("steps", [(Write(8, 1),), (Put(8, 1), Publish())], ids=["write", "publish"])
 def test_wrong_queue_length_fails(check, monkeypatch, steps):
     monkeypatch.setattr(Ring, "publish", lambda self, count: None)
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError, match="wrong queue length"):
         check(*steps, lies=HARMLESS_LIE)
 
 
 @pytest.mark.parametrize(("method", "step"), [("write", Write(SIZE, 1)), ("put", Put(SIZE, 1))])
 def test_false_refusal_fails(check, change_result, method, step):
     change_result(method, lambda result: False)
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError, match=f"wrong result of {method}"):
         check(step)
 
 
 def test_write_to_full_ring_fails(check, change_result):
     change_result("write", lambda result: True)
     check(Write(100, 1), Fill(0, 2))
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError, match="wrong result of write"):
         check(Write(100, 1), Fill(-1, 2))
 
 
@@ -88,7 +88,7 @@ def test_bug_at_wraparound_fails(check, monkeypatch):
 
     monkeypatch.setattr(Ring, "read", read_without_wrapping)
     check(Write(100, 1))
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError, match="wrong result of read"):
         check(Write(100, 1), start=1020)
 
 
@@ -124,5 +124,5 @@ def test_crash_in_publish_fails(check, monkeypatch):
 
 def test_oversized_message_fails(check, change_result):
     change_result("read", lambda message: bytes(SIZE + 1))
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError, match="oversized message"):
         check(lies=HARMLESS_LIE, after=(Read(),))
