@@ -61,3 +61,22 @@ def test_minority_uses_higher_count(members, counted_votes, is_minority):
     configured = ConfiguredVotes({1: 1, 2: 1, 3: 1}, device=1, initial_expected=3, tracking=False)
     info = NodeInfo(1, NodeState.MEMBER, 1, 3, 3, counted_votes, 2, CAST, 1, "device")
     assert bool(configured.minority_reason(members, info)) == is_minority
+
+
+@pytest.mark.parametrize(("counted_device_votes", "can_reach"), [(1, False), (2, True)])
+def test_adopted_device_votes_help_minority(counted_device_votes, can_reach):
+    """cmap gives the device one vote, but corosync can adopt more from another node."""
+    configured = ConfiguredVotes({1: 1, 2: 1, 3: 1}, device=1, initial_expected=4, tracking=False)
+    info = NodeInfo(
+        node_id=1,
+        node_state=NodeState.MEMBER,
+        node_votes=1,
+        node_expected_votes=4,
+        highest_expected=4,
+        total_votes=1 + counted_device_votes,
+        quorum=3,
+        flags=CAST,
+        qdevice_votes=counted_device_votes,
+        qdevice_name="device",
+    )
+    assert configured.minority_can_reach_quorum(info) == can_reach
