@@ -22,6 +22,11 @@ import votequorum_ipc
 from votequorum_ipc.check import check, events
 from votequorum_ipc.cluster import ClusterConfig, Latency
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
+from votequorum_ipc.node.links import Statistics
+from votequorum_ipc.strategies import Frame
+from votequorum_ipc.strategies.canonical import DecodedList
+from votequorum_ipc.strategies.printing import Encoded
+from votequorum_ipc.types import SchedulingMiss
 from votequorum_ipc.wire import votequorum
 
 DIRECTORY = Path(__file__).with_name("pickled")
@@ -62,6 +67,10 @@ def examples():
         "conf": parse_corosync_conf(CONF),
         "latency": Latency(0.001, 0.002, seed=3),
         "report": dataclasses.replace(report, effort=effort),
+        # No `__all__` lists these classes, but generated values and an `Overview` contain them.
+        "encoded frame": Encoded.of(Frame("votequorum", "getinfo request", {"nodeid": 7})),
+        "decoded list": DecodedList([1, 2]),
+        "statistics": Statistics(totem=None, scheduling_misses=(SchedulingMiss(1000, 2.5),)),
     }
 
 

@@ -98,6 +98,27 @@ def test_parsed_message_unpickles(encoded):
     assert load(encoded).node_list[0].nodeid == 7
 
 
+@each_recorded("encoded frame")
+def test_encoded_frame_unpickles(encoded):
+    data = load(encoded)
+    assert data.message.fields == {"nodeid": 7}
+    assert data == bytes(data.message)
+
+
+@each_recorded("decoded list")
+def test_decoded_list_unpickles(encoded):
+    items = load(encoded)
+    assert items == [1, 2]
+    assert items == (1, 2)
+
+
+@each_recorded("statistics")
+def test_statistics_unpickle(encoded):
+    statistics = load(encoded)
+    assert statistics.totem is None
+    assert [miss.delay for miss in statistics.scheduling_misses] == [2.5]
+
+
 def test_recording_adds_only_new_pickles(tmp_path):
     first, second = tmp_path / "1.json", tmp_path / "2.json"
     record(first)
