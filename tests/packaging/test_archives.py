@@ -141,6 +141,13 @@ def test_wheel_has_package_without_tests(wheel: Path) -> None:
     assert modules <= set(names)
 
 
+def test_wheel_has_data_files(wheel: Path, tracked: set[str]) -> None:
+    data_files = {name for name in tracked if name.startswith("votequorum_ipc/") and not name.endswith(".py")}
+    assert data_files
+    with zipfile.ZipFile(wheel) as packed:
+        assert data_files <= set(packed.namelist())
+
+
 def test_wheel_installs_cli_and_systemd_units(wheel: Path, tmp_path: Path) -> None:
     """Install into a new virtual environment, as pipx does, but reuse this environment's dependencies."""
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", str(tmp_path)], check=True)
