@@ -21,7 +21,7 @@ from harness.switch import Switch, SwitchError
 from harness.waiting import eventually
 from tests.qdevice.support import require_program
 from votequorum_ipc.blocking import Votequorum
-from votequorum_ipc.check.migration import plan_migration
+from votequorum_ipc.check._migration.planner import plan_migration
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 from votequorum_ipc.types import InfoFlags, RingId
 

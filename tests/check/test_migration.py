@@ -14,7 +14,7 @@ import pytest
 
 from tests import ROOT
 from tests.check.configurations import SPELLED_OUT_DEFAULTS, conf, interface, run, with_totem, write
-from votequorum_ipc.check.migration import plan_migration
+from votequorum_ipc.check._migration.planner import plan_migration
 from votequorum_ipc.cluster import Cluster
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from ..cluster import ClusterConfig, NodeConfig
-from .descriptions import name_nodes
-from .qdevice_keys import tls_host
-from .settings import canonical_address
+from ...cluster import ClusterConfig, NodeConfig
+from ..descriptions import name_nodes
+from ..qdevice_keys import tls_host
+from ..settings import canonical_address
 
 
 def certificate_warnings(old: ClusterConfig, new: ClusterConfig, kept: Iterable[NodeConfig]) -> Iterator[str]:

@@ -12,9 +12,9 @@ from collections.abc import Collection, Iterable
 from itertools import count
 from typing import Final
 
-from ..cluster import NodeConfig
-from ..cluster.corosync_conf import CorosyncConf
-from .settings import DEFAULT_PORT, canonical_address, effective_settings, link_numbers
+from ...cluster import NodeConfig
+from ...cluster.corosync_conf import CorosyncConf
+from ..settings import DEFAULT_PORT, canonical_address, effective_settings, link_numbers
 
 _MAX_LINKS: Final = 8
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 
-from ..cluster import ClusterConfig, NodeConfig
-from .descriptions import name_nodes
-from .qdevice_keys import device_program, has_custom_device
-from .settings import canonical_address
+from ...cluster import ClusterConfig, NodeConfig
+from ..descriptions import name_nodes
+from ..qdevice_keys import device_program, has_custom_device
+from ..settings import canonical_address
 
 
 def match_machines(old: ClusterConfig, new: ClusterConfig) -> dict[int, NodeConfig]:

@@ -23,20 +23,17 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from ..cluster import ClusterConfig, ConfigurationError, NodeConfig, effective_rules
-from ..cluster.config import QUORUM_OPTIONS
-from ..cluster.corosync_conf import CorosyncConf
-from ..cluster.corosync_conf.reading import mistakes_of, requirements_of
-from ..cluster.corosync_conf.remarks import Requirement
-from .certificates import certificate_warnings
-from .descriptions import format_nodeids
-from .devices import DeviceKind
-from .failures import FailureAnalysis
-from .healthy_cluster import HealthyCluster
-from .link_changes import LinkChanges, moved_links
-from .machines import machine_warnings, match_machines
-from .qdevice_keys import device_kind, device_program, device_warnings, has_custom_device, startup_error
-from .settings import (
+from ...cluster import ClusterConfig, ConfigurationError, NodeConfig, effective_rules
+from ...cluster.config import QUORUM_OPTIONS
+from ...cluster.corosync_conf import CorosyncConf
+from ...cluster.corosync_conf.reading import mistakes_of, requirements_of
+from ...cluster.corosync_conf.remarks import Requirement
+from ..descriptions import format_nodeids
+from ..devices import DeviceKind
+from ..failures import FailureAnalysis
+from ..healthy_cluster import HealthyCluster
+from ..qdevice_keys import device_kind, device_program, device_warnings, has_custom_device, startup_error
+from ..settings import (
     Method,
     derives_ping_timers,
     differing_keys,
@@ -46,6 +43,9 @@ from .settings import (
     method_for,
     token_timeout,
 )
+from .certificates import certificate_warnings
+from .link_changes import LinkChanges, moved_links
+from .machines import machine_warnings, match_machines
 from .vote_changes import VoteChanges, total_votes
 
 NO_QUORUM: Final = -1

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from ..cluster import ClusterConfig, effective_rules
+from ...cluster import ClusterConfig, effective_rules
 
 
 class VoteChanges:

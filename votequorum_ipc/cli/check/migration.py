@@ -8,9 +8,9 @@ from pathlib import Path
 import click
 
 from ...check import Report
+from ...check._migration.planner import Plan, Step, plan_migration, restart_warnings
 from ...check.caveats import conflicts_with_lease
 from ...check.descriptions import name_nodes
-from ...check.migration import Plan, Step, plan_migration, restart_warnings
 from ...check.qnetd_timeouts import timeout_warning
 from ...check.report import BUILT_IN_NAMES, EXIT_INCONCLUSIVE, EXIT_OK, EXIT_PROBLEM
 from ...node.explain import LEASE_CONFLICT

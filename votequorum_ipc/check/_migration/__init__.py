@@ -1,0 +1,1 @@
+"""Plans the change from one corosync.conf to another, for `check --from`."""
