@@ -8,7 +8,8 @@ existing link, because we know that those work, but it has a different port.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
+from dataclasses import dataclass
 from itertools import count
 from typing import Final
 
@@ -18,8 +19,33 @@ from ..settings import DEFAULT_PORT, canonical_address, effective_settings, link
 
 _MAX_LINKS: Final = 8
 
-_APPLY: Final = "make this change on all nodes and run 'corosync-cfgtool -R'"
-_WAIT: Final = "wait until 'corosync-cfgtool -s' shows every link as connected on every node"
+
+@dataclass(frozen=True)
+class AddLinks:
+    """Add links from the new file. With `sets_names`, the nodes also get names."""
+
+    links: set[int]
+    sets_names: bool
+
+
+@dataclass(frozen=True)
+class AddTemporaryLink:
+    """Add a link with the addresses of link `source`. With `sets_names`, the nodes also get names."""
+
+    link: int
+    source: int
+    port: int
+    sets_names: bool
+
+
+@dataclass(frozen=True)
+class RemoveLinks:
+    """Remove links of the old file."""
+
+    links: set[int]
+
+
+LinkEdit = AddLinks | AddTemporaryLink | RemoveLinks
 
 
 def moved_links(old: NodeConfig, new: NodeConfig) -> set[int]:
@@ -49,7 +75,8 @@ class LinkChanges:
         new_links = link_numbers(new.cluster)
         self._old_ports = {link: old_settings[f"totem.interface.{link}.mcastport"] for link in old_links}
         self._new_ports = {link: new_settings[f"totem.interface.{link}.mcastport"] for link in new_links}
-        self._has_names = all(node.name for node in old.cluster.nodes)
+        # If there is more than one link, corosync refuses to start unless every node has a name.
+        self._lacks_names = not all(node.name for node in old.cluster.nodes)
 
         self._modified: set[int] = set()
         for old_node, new_node in machines:
@@ -70,8 +97,8 @@ class LinkChanges:
         """Return whether a link exists throughout the change."""
         return link in self._unchanged
 
-    def steps(self) -> list[str] | None:
-        """Return the steps that must be taken before the new file can be reloaded.
+    def edits(self) -> list[LinkEdit] | None:
+        """Return the edits that must be made before the new file can be reloaded.
 
         Returns None if we need a temporary link but all link numbers are in use.
         """
@@ -81,47 +108,25 @@ class LinkChanges:
         # in the new file.
         blocking = {link for link in self._removed if self._old_ports[link] in self._new_ports.values()}
         to_remove = self._modified | blocking
-        steps = []
+        edits: list[LinkEdit] = []
         if not self._unchanged:
             bridges = {link for link in self._added if self._new_ports[link] not in self._old_ports.values()}
             if not bridges:
-                return self._steps_with_temporary_link()
-            steps.append(self._add_step(f"{_name_links(bridges)} from the new file"))
+                return self._edits_with_temporary_link()
+            edits.append(AddLinks(bridges, sets_names=self._lacks_names))
         if to_remove:
-            steps.append(_remove_step(to_remove))
-        return steps
+            edits.append(RemoveLinks(to_remove))
+        return edits
 
-    def _steps_with_temporary_link(self) -> list[str] | None:
+    def _edits_with_temporary_link(self) -> list[LinkEdit] | None:
         free_numbers = set(range(_MAX_LINKS)).difference(self._old_ports, self._new_ports)
         if not free_numbers:
             return None
         link = min(free_numbers)
         used_ports = {*self._old_ports.values(), *self._new_ports.values()}
         port = next(port for port in count(DEFAULT_PORT + link) if port not in used_ports)
-        temporary = (
-            f"a temporary link {link} with the current addresses of link {min(self._old_ports)} "
-            f"and mcastport {port}"
-        )
         return [
-            self._add_step(temporary),
-            _remove_step(self._old_ports),
-            f"add {_name_links(self._new_ports)} from the new file; {_APPLY}; {_WAIT}",
+            AddTemporaryLink(link, source=min(self._old_ports), port=port, sets_names=self._lacks_names),
+            RemoveLinks(set(self._old_ports)),
+            AddLinks(set(self._new_ports), sets_names=False),
         ]
-
-    def _add_step(self, links: str) -> str:
-        if not self._has_names:
-            # If there is more than one link, corosync refuses to start unless every node has a name.
-            return f"set each node's name to its host name and add {links}; {_APPLY}; {_WAIT}"
-        return f"add {links}; {_APPLY}; {_WAIT}"
-
-
-def _remove_step(links: Collection[int]) -> str:
-    text = f"remove {_name_links(links)} (a link cannot be modified in place); {_APPLY}"
-    if 0 in links:
-        text += "; without ring0_addr, each node's name must be its host name"
-    return text
-
-
-def _name_links(links: Collection[int]) -> str:
-    noun = "link" if len(links) == 1 else "links"
-    return f"{noun} {', '.join(map(str, sorted(links)))}"

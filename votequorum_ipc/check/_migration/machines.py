@@ -1,12 +1,10 @@
-"""Work out which machines of one corosync.conf remain in another, and warn about those that may not."""
+"""Work out which machines of one corosync.conf remain in another."""
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterator, Mapping, Sequence
+from collections.abc import Hashable, Mapping
 
 from ...cluster import ClusterConfig, NodeConfig
-from ..descriptions import name_nodes
-from ..qdevice_keys import device_program, has_custom_device
 from ..settings import canonical_address
 
 
@@ -44,36 +42,13 @@ def _by_id(node: NodeConfig) -> list[Hashable]:
     return [node.nodeid]
 
 
-def machine_warnings(old: ClusterConfig, successors: Mapping[int, NodeConfig]) -> Iterator[str]:
-    """Warn about machines that leave, or may have been replaced. `match_machines` returns `successors`."""
-    if removed := sorted(set(old.nodeids).difference(successors)):
-        yield from _removal_warnings(old, removed)
+def unrecognized_machines(old: ClusterConfig, successors: Mapping[int, NodeConfig]) -> list[int]:
+    """Return the ids of the nodes that share no name or address with their match, so may be new machines."""
     unrecognized = []
     for nodeid, successor in sorted(successors.items()):
         if _names_and_addresses(old.node(nodeid)).isdisjoint(_names_and_addresses(successor)):
             unrecognized.append(nodeid)
-    if unrecognized:
-        yield (
-            f"the old and new entries for {name_nodes(unrecognized)} share no name or address, but the plan "
-            "assumes that the machine is the same; a new machine needs an unused node id, or the steps can "
-            "split the cluster"
-        )
-
-
-def _removal_warnings(old: ClusterConfig, removed: Sequence[int]) -> Iterator[str]:
-    services = "Pacemaker"
-    if old.device is not None:
-        services += f" and {device_program(old)}"
-    yield (
-        f"disable corosync on {name_nodes(removed)} as part of the removal, and the services that start it, "
-        f"such as {services}: a removed node keeps the old file, so after a reboot it can be quorate beside "
-        "the cluster; see docs/operations/remove-a-node.md"
-    )
-    if has_custom_device(old):
-        yield (
-            f"stop and disable the quorum device on {name_nodes(removed)} as part of the removal, or it can "
-            "make a removed node quorate on its own; with a Lease, follow docs/operations/remove-a-node.md"
-        )
+    return unrecognized
 
 
 def _names_and_addresses(node: NodeConfig) -> set[str]:

@@ -8,7 +8,9 @@ from pathlib import Path
 import click
 
 from ...check import Report
-from ...check._migration.planner import Plan, Step, plan_migration, restart_warnings
+from ...check._migration.plan import Plan, Step
+from ...check._migration.planner import plan_migration
+from ...check._migration.warning_text import restart_warnings
 from ...check.caveats import conflicts_with_lease
 from ...check.descriptions import name_nodes
 from ...check.qnetd_timeouts import timeout_warning
