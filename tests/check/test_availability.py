@@ -12,7 +12,7 @@ import pytest
 
 from tests.cluster.support import quorate, started
 from votequorum_ipc.check import DeviceKind
-from votequorum_ipc.check.availability import Estimate, FailureProbabilities, unavailability
+from votequorum_ipc.check._advice.availability import Estimate, FailureProbabilities, unavailability
 from votequorum_ipc.cli.check.options import combine_probabilities, parse_down
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig, NodeConfig, TieBreaker
 
@@ -106,7 +106,7 @@ def test_sampled_result_has_an_error_estimate(monkeypatch: pytest.MonkeyPatch) -
     """The estimate falls back to sampling when there are too many situations to enumerate."""
     config, chances = ClusterConfig.of(5), FailureProbabilities(node=0.4, link=0.1)
     exact = availability(config, chances)
-    monkeypatch.setattr("votequorum_ipc.check.availability._MAX_SITUATIONS", 10)
+    monkeypatch.setattr("votequorum_ipc.check._advice.availability._MAX_SITUATIONS", 10)
     found = availability(config, chances)
     assert (exact.error, found.error > 0) == (0, True)
     assert abs(found.probability - exact.probability) < 5 * found.error

@@ -7,7 +7,7 @@ from itertools import permutations, product
 import pytest
 
 from votequorum_ipc.check import Bounds, DeviceKind, Reachability, Report, check
-from votequorum_ipc.check.qdevice_keys import device_kind
+from votequorum_ipc.check._configuration.qdevice_keys import device_kind
 from votequorum_ipc.check.search import Search
 from votequorum_ipc.cluster import Cluster, ClusterConfig, DeviceConfig, TieBreaker
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf

@@ -12,7 +12,7 @@ from harness.config import Config, Node
 from harness.waiting import eventually
 from tests.check.configurations import SPELLED_OUT_DEFAULTS, conf, interface, run, with_totem, write
 from tests.conftest import StartCluster
-from votequorum_ipc.check.consistency import differences
+from votequorum_ipc.check._configuration.consistency import differences
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 
 

@@ -9,10 +9,10 @@ import pytest
 
 from tests.check.configurations import conf, run, write
 from votequorum_ipc.check import Property, Side, StoryStep, check
-from votequorum_ipc.check.availability import Estimate, FailureProbabilities
-from votequorum_ipc.check.diagram import layout_step
-from votequorum_ipc.check.page import page
-from votequorum_ipc.check.plot import plot
+from votequorum_ipc.check._advice.availability import Estimate, FailureProbabilities
+from votequorum_ipc.check._rendering.downtime_plot import plot
+from votequorum_ipc.check._rendering.html_page import page
+from votequorum_ipc.check._rendering.scenario_diagram import layout_step
 from votequorum_ipc.cluster import ClusterConfig
 
 

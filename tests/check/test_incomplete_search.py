@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from votequorum_ipc.check import Bounds, Reachability, Report, Verdict, check
-from votequorum_ipc.check.healthy_cluster import HealthyCluster
+from votequorum_ipc.check._configuration.quorum_calculator import HealthyCluster
 from votequorum_ipc.check.properties import FLAPPING
 from votequorum_ipc.check.report_json import report_json
 from votequorum_ipc.check.search import Search

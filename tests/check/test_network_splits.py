@@ -6,7 +6,7 @@ from itertools import product
 
 import pytest
 
-from votequorum_ipc.check.networks import regroupings
+from votequorum_ipc.check._symmetry.network_splits import regroupings
 
 NODES = (1, 2, 3, 4, 5)
 STARTS = [((1, 2, 3, 4, 5),), ((1, 2, 3), (4, 5)), ((1, 2), (3, 4), (5,))]

@@ -8,8 +8,8 @@ import pytest
 
 from tests.check.configurations import conf, run, write
 from tests.check.device_settings import ACCEPTED, ALWAYS_REJECTED, BASE, REJECTED_BY_DEFAULT
+from votequorum_ipc.check._configuration.qdevice_keys import device_kind
 from votequorum_ipc.check.devices import DeviceKind, DeviceModel
-from votequorum_ipc.check.qdevice_keys import device_kind
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf, running_conf
 
 

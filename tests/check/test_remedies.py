@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from votequorum_ipc.check import check
-from votequorum_ipc.check.qdevice_keys import device_kind
-from votequorum_ipc.check.remedies import with_remedies
+from votequorum_ipc.check._advice.remedies import with_remedies
+from votequorum_ipc.check._configuration.qdevice_keys import device_kind
 from votequorum_ipc.check.report import Remedy
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf

@@ -22,14 +22,14 @@ from votequorum_ipc.check import (
     Stopped,
     check,
 )
+from votequorum_ipc.check._advice.remedies import with_remedies
+from votequorum_ipc.check._configuration.quorum_calculator import HealthyCluster
+from votequorum_ipc.check._symmetry.states import State
+from votequorum_ipc.check._verdicts.proofs import ruled_out
 from votequorum_ipc.check.events import Event
-from votequorum_ipc.check.healthy_cluster import HealthyCluster
-from votequorum_ipc.check.proofs import ruled_out
 from votequorum_ipc.check.properties import BUILT_IN
-from votequorum_ipc.check.remedies import with_remedies
 from votequorum_ipc.check.scenario import SearchDisagreesError, replay, story_from_path
 from votequorum_ipc.check.search import Search
-from votequorum_ipc.check.states import State
 from votequorum_ipc.check.successors import Successors
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig, NodeConfig, TieBreaker
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.cluster.support import quorate, started
-from votequorum_ipc.check.suggest import Goal, Requirement, Suggestion, quorum_section, suggestions
+from votequorum_ipc.check._advice.suggest import Goal, Requirement, Suggestion, quorum_section, suggestions
 from votequorum_ipc.cluster import QdevicePoll, QdeviceRegister, ServiceKind
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 

@@ -9,7 +9,7 @@ import pytest
 
 from harness.skipping import skip_unavailable
 from votequorum_ipc.check import Reachability, check
-from votequorum_ipc.check.vqsim_process import why_unavailable
+from votequorum_ipc.check._vqsim.process import why_unavailable
 from votequorum_ipc.cluster import ClusterConfig
 
 from .walks import SAFE, SplitBrainError, walk_in_model, walk_in_vqsim

@@ -16,7 +16,7 @@ import sys
 from collections.abc import Callable, Collection, Iterable
 
 from harness.vqsim import Vqsim
-from votequorum_ipc.check.vqsim_process import why_unavailable
+from votequorum_ipc.check._vqsim.process import why_unavailable
 from votequorum_ipc.cluster import Cluster, ClusterConfig, NodeConfig, TieBreaker
 
 SAFE: dict[str, ClusterConfig] = {

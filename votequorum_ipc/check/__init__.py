@@ -9,10 +9,15 @@ Example::
     for verdict in report.verdicts:
         print(verdict.name, verdict.outcome, verdict.text)
 
-If you want to read the code, start with the `checker` module. It builds a `Report` from the results of three
-other modules: `proofs` counts votes, `failures` analyzes simultaneous failures, and `search` explores the
-state space. The search uses `successors` to enumerate events, `states` for symmetry reduction and
-`partitions` to query the model. `scenario` replays counterexamples.
+If you want to read the code, start with `checker`, which builds the result that `report` defines.
+
+- `failures` analyzes simultaneous failures, and `_verdicts/` has the other methods that need no search.
+- `search` checks the `properties` in each state. It uses `successors` to enumerate `events`, `partitions`
+  to query the model, and `_symmetry/` to skip equivalent states.
+- `scenario` replays counterexamples in the model, and `_vqsim/` in corosync's own code.
+- `_configuration/` interprets the settings, and `devices` models the quorum devices.
+- `_advice/` helps with choosing a configuration, and `_migration/` plans the change to it.
+- `report_json` and `_rendering/` present a report.
 
 This package doesn't implement any quorum rules itself. It gets them from the model of votequorum in
 `votequorum_ipc.cluster`.

@@ -16,15 +16,15 @@ from typing import Final
 from .._util.printing import pluralize
 from ..cluster import ClusterConfig, ConfigurationError, Rules, effective_rules
 from ..cluster.config import PROVIDER
-from .caveats import caveat, device_assumption
-from .descriptions import describe_ignored, describe_rules, name_equivalent_nodes, name_nodes
+from ._configuration.descriptions import describe_ignored, describe_rules, name_equivalent_nodes, name_nodes
+from ._configuration.quorum_calculator import HealthyCluster
+from ._verdicts.caveats import caveat, device_assumption
+from ._verdicts.known_scenarios import try_known_scenarios
+from ._verdicts.proofs import ruled_out
+from ._verdicts.qnetd_timeouts import describe_duration, interruption
 from .devices import DeviceKind
 from .failures import MAX_ORDERED_FAILURES, Failure, FailureAnalysis
-from .healthy_cluster import HealthyCluster
-from .known_scenarios import try_known_scenarios
-from .proofs import ruled_out
 from .properties import BUILT_IN, SPLIT_BRAIN, Property
-from .qnetd_timeouts import describe_duration, interruption
 from .report import (
     BUILT_IN_NAMES,
     COLD_START,

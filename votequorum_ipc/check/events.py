@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from .descriptions import format_nodeids, name_nodes
+from ._configuration.descriptions import format_nodeids, name_nodes
 
 Group = tuple[int, ...]
 

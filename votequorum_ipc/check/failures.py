@@ -14,11 +14,11 @@ from math import comb, prod
 from typing import Final
 
 from ..cluster import Cluster
-from .descriptions import format_nodeids
+from ._configuration.descriptions import format_nodeids
+from ._configuration.quorum_calculator import HealthyCluster
+from ._symmetry.network_splits import distinct_subsets
 from .devices import Groups
 from .events import Crash, DeviceFails, Event, Network, PowerCut
-from .healthy_cluster import HealthyCluster
-from .networks import distinct_subsets
 from .partitions import Side
 from .scenario import Story, StoryStep, expire_windows, observe
 

@@ -6,11 +6,11 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from ..cluster import ClusterConfig, Rules
-from .descriptions import name_nodes
-from .healthy_cluster import HealthyCluster
+from ._configuration.descriptions import name_nodes
+from ._configuration.quorum_calculator import HealthyCluster
+from ._symmetry.states import State
 from .partitions import Side
 from .scenario import StoryStep
-from .states import State
 
 
 @dataclass(frozen=True)

@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from ..cluster import ClusterConfig, Rules
+from ._verdicts.qnetd_timeouts import describe_duration
 from .devices import DeviceKind
 from .failures import Failure
 from .properties import BUILT_IN, FLAPPING, SPLIT_BRAIN, STUCK
-from .qnetd_timeouts import describe_duration
 from .scenario import Story
 from .search import Stopped
 from .successors import Reach

@@ -58,7 +58,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from .availability import Availability
+from ._advice.availability import Availability
 from .failures import Failure
 from .report import Remedy, Report, Verdict
 from .scenario import Story, StoryStep

@@ -19,10 +19,10 @@ from typing import Final
 from ..cluster import Cluster, ClusterConfig
 from ..cluster.cluster import usually_speaks_first
 from ..cluster.effects import Timer
-from .descriptions import name_nodes
+from ._configuration.descriptions import name_nodes
+from ._symmetry.states import State
 from .events import CancelWaitForAll, Event, ExpectedVotes, Leave, Start, Window
 from .partitions import Side, poll_devices, set_expected
-from .states import State
 
 MESSAGE_ORDER_NOTE: Final = "this depends on which node sends its state first after the network changes"
 

@@ -16,9 +16,9 @@ from dataclasses import dataclass
 from functools import lru_cache, partial
 from typing import Final
 
+from ._symmetry.states import Identity, State
 from .events import Event
 from .properties import Property, Situation
-from .states import Identity, State
 from .successors import Move, Successors
 
 MIN_SECONDS: Final = 0.1

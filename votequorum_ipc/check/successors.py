@@ -20,12 +20,12 @@ from typing import Final, NamedTuple
 from ..cluster import Cluster, TieBreaker
 from ..cluster.snapshot import Workbench
 from . import events
+from ._configuration.quorum_calculator import HealthyCluster
+from ._symmetry.network_splits import NodeClasses, distinct_subsets, normalize, regroupings
+from ._symmetry.states import State, Symmetry
 from .devices import Groups
 from .events import Event, Group
-from .healthy_cluster import HealthyCluster
-from .networks import NodeClasses, distinct_subsets, normalize, regroupings
 from .partitions import Partition, PartitionCache, poll_devices, set_expected
-from .states import State, Symmetry
 
 MAX_SMALL_CLUSTER: Final = 6
 """If a cluster has at most this many nodes, we try every network change and every combination of crashes."""

@@ -55,13 +55,13 @@ from ..types import (
     Value,
 )
 from ..votequorum import Votequorum
-from .announced import STATUS_KEYS, Announced
+from ._config.failover_times import TIMEOUT_KEYS, TIMEOUT_PREFIXES, FailoverTimes
+from ._config.nodelist import PREFIX, RELOADING
+from ._config.nodelist_reader import read_nodelist
+from ._following.notifications import STATUS_KEYS, Announced
+from ._following.pending_decision import CONFIRM_INTERVAL, PendingDecision, tracked_pending
+from ._following.ring_check import RingCheck
 from .explain import is_failure, why_undecided
-from .failover import TIMEOUT_KEYS, TIMEOUT_PREFIXES, FailoverTimes
-from .nodelist import PREFIX, RELOADING
-from .nodelist_reader import read_nodelist
-from .pending import CONFIRM_INTERVAL, PendingDecision, tracked_pending
-from .ring_check import RingCheck
 from .services import ATTEMPT_TIMEOUTS, ReconnectBackoff, Services
 
 HandleT = TypeVar("HandleT", Quorum, Votequorum)

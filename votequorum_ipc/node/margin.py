@@ -23,7 +23,7 @@ from collections.abc import Collection, Mapping
 from typing import TypeGuard
 
 from ..types import InfoFlags, Margin, NodeInfo, NodeState, TieBreaker, Value
-from .qnetd_vote import QnetdVote
+from ._config.qnetd_vote import QnetdVote
 
 _MASTER = InfoFlags.QDEVICE_MASTER_WINS | InfoFlags.QDEVICE_CAST_VOTE
 

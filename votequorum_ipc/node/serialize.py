@@ -31,8 +31,7 @@ from ..types import (
     TrackType,
     ValueType,
 )
-from .explain import why
-from .json_values import (
+from ._formatting.json_values import (
     error_json,
     flag_names,
     margin_json,
@@ -40,7 +39,8 @@ from .json_values import (
     ring_json,
     status_json,
 )
-from .notices import change_notice, link_notice
+from ._formatting.notices import change_notice, link_notice
+from .explain import why
 
 _KEY_EVENTS: Final = {TrackType.ADD: "create", TrackType.DELETE: "delete", TrackType.MODIFY: "modify"}
 

@@ -6,8 +6,8 @@ call reconnects. While a task is iterating over the watcher, we also poll every 
 sends no notifications. `liveness` decides when to query and when to give up, and keeps its deadlines when a
 call is cancelled.
 
-Concurrent calls share queries (see `sharing`). Each query produces one view, with the changes since the
-previous query. `handover` makes sure that the iterating task sees every change, no matter which task ran the
+Concurrent calls share queries (see `shared_query`). Each query produces one view, with the changes since the
+previous query. `next_view` makes sure that the iterating task sees every change, no matter which task ran the
 query.
 """
 
@@ -30,15 +30,15 @@ from ..addresses import locate
 from ..errors import BadHandle, BeingDecided, Busy, CsError, InvalidParam, NotExist, Timeout
 from ..ipc.connecting import PLAIN_WITH
 from ..types import Change, ClusterStatus, QuorumState, QuorumType, QuorumView, RingId
-from .callers import calling_task, cancellation_check, records_caller
+from ._config.failover_times import FailoverTimes
+from ._watching.calling_task import calling_task, cancellation_check, records_caller
+from ._watching.liveness import DECISION_SHARE, GRACE_PERIOD
+from ._watching.liveness import DEFAULT_TIMEOUT as DEFAULT_TIMEOUT
+from ._watching.next_view import Handover, Origin
+from ._watching.poller import Poller
+from ._watching.shared_query import SharedQuery
 from .explain import why_not_quorate, why_undecided
-from .failover import FailoverTimes
-from .handover import Handover, Origin
-from .liveness import DECISION_SHARE, GRACE_PERIOD
-from .liveness import DEFAULT_TIMEOUT as DEFAULT_TIMEOUT
-from .poller import Poller
 from .services import Services
-from .sharing import SharedQuery
 
 CHANGE_LIMIT: Final = 10_000
 """Maximum number of changes in one view. If there are more, we discard the oldest ones and report how many in

@@ -22,11 +22,11 @@ from itertools import islice
 from math import log10, sqrt
 from typing import Final
 
-from ..cluster import ClusterConfig
-from .devices import DeviceKind
-from .failures import FailureAnalysis, validate_sites
-from .healthy_cluster import HealthyCluster
-from .networks import normalize
+from ...cluster import ClusterConfig
+from .._configuration.quorum_calculator import HealthyCluster
+from .._symmetry.network_splits import normalize
+from ..devices import DeviceKind
+from ..failures import FailureAnalysis, validate_sites
 
 MINUTES_PER_YEAR: Final = 365.25 * 24 * 60
 

@@ -16,14 +16,14 @@ from functools import partial
 from math import inf
 from typing import Any, Final
 
-from ..cluster import ClusterConfig, ConfigurationError, DeviceConfig, TieBreaker
-from ..types import FEATURES
-from .checker import check
-from .devices import DeviceKind
-from .qdevice_keys import startup_error
-from .qnetd_timeouts import describe_duration, lower_timeout
-from .report import Reachability, Remedy, Report
-from .search import MIN_SECONDS, Bounds, Stopped
+from ...cluster import ClusterConfig, ConfigurationError, DeviceConfig, TieBreaker
+from ...types import FEATURES
+from .._configuration.qdevice_keys import startup_error
+from .._verdicts.qnetd_timeouts import describe_duration, lower_timeout
+from ..checker import check
+from ..devices import DeviceKind
+from ..report import Reachability, Remedy, Report
+from ..search import MIN_SECONDS, Bounds, Stopped
 
 _MAX_REMEDIES: Final = 3
 """The maximum number of remedies per property."""

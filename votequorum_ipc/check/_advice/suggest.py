@@ -16,16 +16,16 @@ from functools import partial
 from itertools import combinations
 from typing import Final
 
-from .._util.printing import pluralize
-from ..cluster import ClusterConfig, DeviceConfig, NodeConfig
-from ..cluster.options import quorum_lines
-from .checker import check
-from .devices import DeviceKind
-from .events import Group
-from .failures import FailureAnalysis, validate_sites
-from .healthy_cluster import HealthyCluster
-from .report import Reachability, Report
-from .search import MIN_SECONDS, Bounds, Progress, Stopped
+from ..._util.printing import pluralize
+from ...cluster import ClusterConfig, DeviceConfig, NodeConfig
+from ...cluster.options import quorum_lines
+from .._configuration.quorum_calculator import HealthyCluster
+from ..checker import check
+from ..devices import DeviceKind
+from ..events import Group
+from ..failures import FailureAnalysis, validate_sites
+from ..report import Reachability, Report
+from ..search import MIN_SECONDS, Bounds, Progress, Stopped
 
 _MAX_ADDED_NODES: Final = 3
 

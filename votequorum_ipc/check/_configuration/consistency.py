@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from itertools import chain
 from typing import Final
 
-from ..cluster.corosync_conf import CorosyncConf
-from .healthy_cluster import HealthyCluster
+from ...cluster.corosync_conf import CorosyncConf
+from .quorum_calculator import HealthyCluster
 from .settings import canonical_address, differing_keys, effective_settings
 
 _CANNOT_COMMUNICATE: Final = "nodes with different values cannot communicate"

@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from .._util.printing import pluralize
-from ..cluster import ClusterConfig, Rules, TieBreaker, effective_rules
-from ..types import FEATURES
-from .devices import DeviceKind, DeviceModel
-from .healthy_cluster import HealthyCluster
+from ..._util.printing import pluralize
+from ...cluster import ClusterConfig, Rules, TieBreaker, effective_rules
+from ...types import FEATURES
+from ..devices import DeviceKind, DeviceModel
+from .quorum_calculator import HealthyCluster
 
 WARNING_PREFIX: Final = "WARNING: "
 """`describe_rules` puts this prefix on each sentence that points out a likely mistake."""

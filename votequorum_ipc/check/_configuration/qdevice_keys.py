@@ -12,11 +12,11 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from ..cluster import ClusterConfig
-from ..cluster.config import MAX_UINT32
-from ..cluster.corosync_conf.addresses import parse_address
-from ..cluster.corosync_conf.keys import NUMBER
-from .devices import DeviceKind
+from ...cluster import ClusterConfig
+from ...cluster.config import MAX_UINT32
+from ...cluster.corosync_conf.addresses import parse_address
+from ...cluster.corosync_conf.keys import NUMBER
+from ..devices import DeviceKind
 
 _TRUE: Final = ("yes", "on", "1")
 _FALSE: Final = ("no", "off", "0")

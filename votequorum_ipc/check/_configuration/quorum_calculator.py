@@ -11,14 +11,14 @@ from collections.abc import Collection
 from itertools import chain
 from typing import NamedTuple
 
-from ..cluster import ClusterConfig, Disk, effective_rules
-from ..cluster.database import ClusterNode, NodeDatabase
-from ..cluster.effects import Clock, Effects
-from ..cluster.messages import NodeFlags
-from ..cluster.state import VotequorumState
-from ..cluster.votes import recalculate_quorum
-from ..types import NodeState, TieBreaker
-from .devices import DeviceKind, DeviceModel, Groups
+from ...cluster import ClusterConfig, Disk, effective_rules
+from ...cluster.database import ClusterNode, NodeDatabase
+from ...cluster.effects import Clock, Effects
+from ...cluster.messages import NodeFlags
+from ...cluster.state import VotequorumState
+from ...cluster.votes import recalculate_quorum
+from ...types import NodeState, TieBreaker
+from ..devices import DeviceKind, DeviceModel, Groups
 
 
 class Outcome(NamedTuple):

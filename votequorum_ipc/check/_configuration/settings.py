@@ -17,12 +17,12 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from ..cluster import ClusterConfig, effective_rules
-from ..cluster.config import MAX_UINT32
-from ..cluster.corosync_conf import CorosyncConf
-from ..cluster.corosync_conf.keys import FileKey
-from ..cluster.corosync_conf.totem import crypto
-from ..types import Value
+from ...cluster import ClusterConfig, effective_rules
+from ...cluster.config import MAX_UINT32
+from ...cluster.corosync_conf import CorosyncConf
+from ...cluster.corosync_conf.keys import FileKey
+from ...cluster.corosync_conf.totem import crypto
+from ...types import Value
 
 Settings = dict[str, Value]
 """Maps cmap key names to their values."""

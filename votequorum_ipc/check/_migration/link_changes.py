@@ -15,7 +15,7 @@ from typing import Final
 
 from ...cluster import NodeConfig
 from ...cluster.corosync_conf import CorosyncConf
-from ..settings import DEFAULT_PORT, canonical_address, effective_settings, link_numbers
+from .._configuration.settings import DEFAULT_PORT, canonical_address, effective_settings, link_numbers
 
 _MAX_LINKS: Final = 8
 

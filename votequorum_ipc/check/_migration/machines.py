@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Mapping
 
 from ...cluster import ClusterConfig, NodeConfig
-from ..settings import canonical_address
+from .._configuration.settings import canonical_address
 
 
 def match_machines(old: ClusterConfig, new: ClusterConfig) -> dict[int, NodeConfig]:

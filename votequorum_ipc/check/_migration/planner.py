@@ -24,7 +24,7 @@ from dataclasses import replace
 
 from ...cluster import ClusterConfig, ConfigurationError, NodeConfig, effective_rules
 from ...cluster.corosync_conf import CorosyncConf
-from ..settings import Method, link_numbers
+from .._configuration.settings import Method, link_numbers
 from . import step_text
 from .plan import NO_QUORUM, Plan, Step
 from .running_cluster import RunningCluster, tolerated_failures

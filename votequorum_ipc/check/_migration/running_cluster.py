@@ -8,10 +8,10 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 
 from ...cluster import ClusterConfig, effective_rules
+from .._configuration.qdevice_keys import device_kind, has_custom_device
+from .._configuration.quorum_calculator import HealthyCluster
 from ..devices import DeviceKind
 from ..failures import FailureAnalysis
-from ..healthy_cluster import HealthyCluster
-from ..qdevice_keys import device_kind, has_custom_device
 from .plan import NO_QUORUM
 from .stored_votes import StoredVotes
 from .timers import PingTimers

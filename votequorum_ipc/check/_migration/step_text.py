@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import Final, assert_never
 
 from ...cluster import ClusterConfig, ConfigurationError, NodeConfig
-from ..descriptions import format_nodeids
-from ..qdevice_keys import device_program
+from .._configuration.descriptions import format_nodeids
+from .._configuration.qdevice_keys import device_program
 from .link_changes import AddLinks, AddTemporaryLink, LinkEdit, RemoveLinks
 from .running_cluster import Reload
 from .transition import Deviations, Transition

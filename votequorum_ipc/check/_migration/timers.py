@@ -4,7 +4,12 @@ from __future__ import annotations
 
 from ...cluster import ClusterConfig
 from ...cluster.corosync_conf import CorosyncConf
-from ..settings import derives_ping_timers, effective_settings, heartbeat_timeout, token_timeout
+from .._configuration.settings import (
+    derives_ping_timers,
+    effective_settings,
+    heartbeat_timeout,
+    token_timeout,
+)
 
 
 class Heartbeat:

@@ -9,7 +9,7 @@ from typing import Final
 from ...cluster import ClusterConfig, DeviceConfig, NodeConfig
 from ...cluster.config import QUORUM_OPTIONS
 from ...cluster.corosync_conf import CorosyncConf
-from ..settings import Method, differing_keys, effective_settings, method_for
+from .._configuration.settings import Method, differing_keys, effective_settings, method_for
 from .link_changes import LinkChanges, moved_links
 from .machines import match_machines
 from .timers import Heartbeat

@@ -9,9 +9,15 @@ from ...cluster import ClusterConfig
 from ...cluster.corosync_conf import CorosyncConf
 from ...cluster.corosync_conf.reading import mistakes_of, requirements_of
 from ...cluster.corosync_conf.remarks import Requirement
-from ..descriptions import name_nodes
-from ..qdevice_keys import device_program, device_warnings, has_custom_device, startup_error, tls_host
-from ..settings import canonical_address
+from .._configuration.descriptions import name_nodes
+from .._configuration.qdevice_keys import (
+    device_program,
+    device_warnings,
+    has_custom_device,
+    startup_error,
+    tls_host,
+)
+from .._configuration.settings import canonical_address
 from .machines import unrecognized_machines
 from .running_cluster import Dip, RunningCluster
 from .transition import Transition

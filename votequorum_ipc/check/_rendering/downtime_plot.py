@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from math import log10
 from typing import Final
 
-from .availability import MINUTES_PER_YEAR, Estimate
+from .._advice.availability import MINUTES_PER_YEAR, Estimate
 
 # The plot area, in pixels.
 _LEFT: Final = 120

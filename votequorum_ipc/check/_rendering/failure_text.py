@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from .descriptions import name_equivalent_nodes, name_nodes
-from .failures import Failure
-from .healthy_cluster import HealthyCluster
-from .qnetd_timeouts import describe_duration, interruption
-from .report import Report
+from .._configuration.descriptions import name_equivalent_nodes, name_nodes
+from .._configuration.quorum_calculator import HealthyCluster
+from .._verdicts.qnetd_timeouts import describe_duration, interruption
+from ..failures import Failure
+from ..report import Report
 
 
 class FailureText:

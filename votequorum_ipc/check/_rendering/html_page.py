@@ -9,14 +9,14 @@ from collections.abc import Collection, Mapping, Sequence
 
 import jinja2
 
-from .._util.printing import printable
-from .availability import Estimate
-from .descriptions import WARNING_PREFIX, describe_device
-from .diagram import layout_step
+from ..._util.printing import printable
+from .._advice.availability import Estimate
+from .._configuration.descriptions import WARNING_PREFIX, describe_device
+from ..report import EXIT_OK, EXIT_PROBLEM, Reachability, Report, Verdict, has_interruption, is_problem, title
+from ..scenario import collapse_starts, describe_state
+from .downtime_plot import plot
 from .failure_text import FailureText
-from .plot import plot
-from .report import EXIT_OK, EXIT_PROBLEM, Reachability, Report, Verdict, has_interruption, is_problem, title
-from .scenario import collapse_starts, describe_state
+from .scenario_diagram import layout_step
 
 
 def page(
@@ -41,7 +41,7 @@ def page(
             accepted.
     """
     environment = jinja2.Environment(
-        loader=jinja2.PackageLoader("votequorum_ipc.check"),
+        loader=jinja2.PackageLoader("votequorum_ipc.check._rendering"),
         autoescape=True,
         undefined=jinja2.StrictUndefined,
         finalize=_escape_control_characters,

@@ -10,9 +10,9 @@ from dataclasses import dataclass, field
 from math import ceil
 from typing import Final
 
-from .._util.printing import pluralize
-from .partitions import Side
-from .scenario import StoryStep
+from ..._util.printing import pluralize
+from ..partitions import Side
+from ..scenario import StoryStep
 
 # All lengths are in pixels.
 _MAX_WIDTH: Final = 440

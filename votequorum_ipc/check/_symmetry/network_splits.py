@@ -14,8 +14,8 @@ from collections.abc import Collection, Iterable, Iterator
 from functools import cache, lru_cache
 from itertools import chain, combinations
 
-from .devices import Groups
-from .events import Group
+from ..devices import Groups
+from ..events import Group
 
 NodeClasses = tuple[Group, ...]
 """Groups of interchangeable nodes."""

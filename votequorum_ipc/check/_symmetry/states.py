@@ -14,8 +14,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
-from ..cluster import TieBreaker
-from .partitions import Partition, PartitionCache
+from ...cluster import TieBreaker
+from ..partitions import Partition, PartitionCache
 
 _MAX_UNREDUCED_NODES: Final = 4
 """The size of the largest cluster that we search without symmetry reduction when message order matters."""

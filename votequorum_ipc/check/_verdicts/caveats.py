@@ -11,15 +11,15 @@ from collections.abc import Collection
 from itertools import pairwise
 from typing import Final
 
-from ..cluster import ClusterConfig
-from .devices import DeviceKind, DeviceModel
-from .events import DeviceReturns
-from .failures import FailureAnalysis
-from .healthy_cluster import HealthyCluster
+from ...cluster import ClusterConfig
+from .._configuration.qdevice_keys import device_kind
+from .._configuration.quorum_calculator import HealthyCluster
+from ..devices import DeviceKind, DeviceModel
+from ..events import DeviceReturns
+from ..failures import FailureAnalysis
+from ..properties import SPLIT_BRAIN
+from ..scenario import Story, StoryStep, occurs_in_usual_order
 from .proofs import ruled_out
-from .properties import SPLIT_BRAIN
-from .qdevice_keys import device_kind
-from .scenario import Story, StoryStep, occurs_in_usual_order
 
 # ffsplit withdraws its vote from one partition before it gives it to another. The lms algorithms don't, so a
 # node that reconnects at the wrong moment might get a second vote. With lms, resuming from a pause is enough.

@@ -12,14 +12,14 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from math import inf
 
-from ..cluster import Cluster, TieBreaker
-from ..cluster.cluster import usually_speaks_first
-from .devices import Groups
-from .events import Network
-from .healthy_cluster import HealthyCluster
-from .networks import normalize
-from .properties import Property, Situation
-from .scenario import MESSAGE_ORDER_NOTE, Story, expire_windows, observe
+from ...cluster import Cluster, TieBreaker
+from ...cluster.cluster import usually_speaks_first
+from .._configuration.quorum_calculator import HealthyCluster
+from .._symmetry.network_splits import normalize
+from ..devices import Groups
+from ..events import Network
+from ..properties import Property, Situation
+from ..scenario import MESSAGE_ORDER_NOTE, Story, expire_windows, observe
 
 
 @dataclass(frozen=True)

@@ -20,12 +20,12 @@ from __future__ import annotations
 from bisect import bisect_left
 from typing import Final
 
-from .._util.printing import pluralize
-from ..cluster.rules import MAX_QUORUM
-from ..types import SPLITTING_FLAGS
-from .devices import DeviceKind
-from .healthy_cluster import HealthyCluster
-from .properties import FLAPPING, SPLIT_BRAIN, STUCK
+from ..._util.printing import pluralize
+from ...cluster.rules import MAX_QUORUM
+from ...types import SPLITTING_FLAGS
+from .._configuration.quorum_calculator import HealthyCluster
+from ..devices import DeviceKind
+from ..properties import FLAPPING, SPLIT_BRAIN, STUCK
 
 _EXCLUSIVE_DEVICES: Final = (DeviceKind.FFSPLIT, DeviceKind.EXCLUSIVE)
 """The kinds of quorum device that never vote for two partitions at the same time."""

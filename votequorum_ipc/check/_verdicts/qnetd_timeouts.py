@@ -9,11 +9,11 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from .._qnetd import QnetdTiming
-from ..cluster import ClusterConfig
-from .devices import DeviceKind, qnetd_timing, totem_timeouts
-from .failures import Failure
-from .healthy_cluster import HealthyCluster
+from ..._qnetd import QnetdTiming
+from ...cluster import ClusterConfig
+from .._configuration.quorum_calculator import HealthyCluster
+from ..devices import DeviceKind, qnetd_timing, totem_timeouts
+from ..failures import Failure
 
 _SUGGESTED_TIMEOUTS: Final = (10_000, 5000, 2000)
 

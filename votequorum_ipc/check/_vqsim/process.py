@@ -19,9 +19,9 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from ..cluster import ClusterConfig
-from ..cluster.options import quorum_lines
-from .vqsim_script import delay_after
+from ...cluster import ClusterConfig
+from ...cluster.options import quorum_lines
+from .script import delay_after
 
 _EXIT_TIMEOUT: Final = 10.0
 """Seconds to wait for vqsim to exit. We prefer not to kill it, because that can leave a zombie behind."""

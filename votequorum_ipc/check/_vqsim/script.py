@@ -12,10 +12,10 @@ from dataclasses import replace
 from itertools import product
 from typing import Final
 
-from ..cluster import ClusterConfig
-from .events import Window
-from .partitions import Side
-from .scenario import Story, StoryStep
+from ...cluster import ClusterConfig
+from ..events import Window
+from ..partitions import Side
+from ..scenario import Story, StoryStep
 
 # vqsim's timers run in real time, so we use short timeouts. They must still be long enough that they don't
 # expire in the middle of a step.

@@ -16,7 +16,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Final, Self
 
-from ..types import InfoFlags, NodeInfo, Value
+from ...types import InfoFlags, NodeInfo, Value
 
 MAX_VOTES: Final = 510
 """Maximum number of votes in a cluster. votequorum stores the quorum threshold (just over half of the votes)

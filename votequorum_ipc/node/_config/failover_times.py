@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple, Self
 
-from ..types import Value
+from ...types import Value
 
 _TOKEN: Final = "runtime.config.totem.token"
 _CONSENSUS: Final = "runtime.config.totem.consensus"

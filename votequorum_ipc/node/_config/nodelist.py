@@ -11,7 +11,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from ..types import Value
+from ...types import Value
 
 PREFIX: Final = "nodelist."
 LOCAL_POSITION: Final = "nodelist.local_node_pos"

@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from ..cmap import COROSYNC_2_KEY, Cmap
-from ..types import Value
+from ...cmap import COROSYNC_2_KEY, Cmap
+from ...types import Value
 from .nodelist import ADDRESS_FIELDS, LOCAL_POSITION
 
 _NODE_PREFIX: Final = "nodelist.node."

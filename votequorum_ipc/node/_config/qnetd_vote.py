@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from .._qnetd import QnetdTiming
-from ..types import Value
-from .failover import MODEL, FailoverTimes
-from .votes import node_votes
+from ..._qnetd import QnetdTiming
+from ...types import Value
+from .configured_votes import node_votes
+from .failover_times import MODEL, FailoverTimes
 
 _ALGORITHM: Final = "quorum.device.net.algorithm"
 _TIE_BREAKER: Final = "quorum.device.net.tie_breaker"

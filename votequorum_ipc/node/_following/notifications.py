@@ -15,7 +15,7 @@ import collections
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from ..types import (
+from ...types import (
     DEVICE_FLAGS,
     Change,
     ClusterStatus,
@@ -44,9 +44,9 @@ from ..types import (
     VotesChanged,
     parse_tie_breaker,
 )
-from .margin import margin, takes_part
-from .nodelist import RELOADING, Nodelist
-from .qnetd_vote import QNETD_KEYS
+from .._config.nodelist import RELOADING, Nodelist
+from .._config.qnetd_vote import QNETD_KEYS
+from ..margin import margin, takes_part
 
 _PROVIDER: Final = "quorum.provider"
 _TIE_BREAKER: Final = "runtime.votequorum.atb_type"

@@ -26,8 +26,8 @@ import math
 from collections.abc import Iterable
 from typing import Final
 
-from ..types import RingId, SchedulingMiss
-from .failover import FailoverTimes
+from ...types import RingId, SchedulingMiss
+from .._config.failover_times import FailoverTimes
 
 _SETTLING_TIME: Final = 0.09
 """The time that corosync needs to process the packets queued during a pause, or to announce a ring after its

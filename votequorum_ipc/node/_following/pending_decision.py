@@ -11,10 +11,10 @@ import math
 from collections.abc import Iterator
 from typing import Final
 
-from .._runtime.backend import steady_time
-from ..errors import Timeout
-from ..types import ClusterStatus
-from .explain import why_undecided
+from ..._runtime.backend import steady_time
+from ...errors import Timeout
+from ...types import ClusterStatus
+from ..explain import why_undecided
 
 CONFIRM_INTERVAL: Final = 1.0
 """How often a tracked query that waits for a decision confirms that corosync still responds, in seconds."""

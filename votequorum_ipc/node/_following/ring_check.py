@@ -30,14 +30,14 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from .._runtime.backend import steady_time
-from .._runtime.silence import sleep_for_daemon
-from ..errors import BadHandle, CsError, NotSupported
-from ..types import RingId, Value
-from .failover import FailoverTimes
-from .links import SCHEDULING_MISS_KEYS, scheduling_misses
+from ..._runtime.backend import steady_time
+from ..._runtime.silence import sleep_for_daemon
+from ...errors import BadHandle, CsError, NotSupported
+from ...types import RingId, Value
+from .._config.failover_times import FailoverTimes
+from ..links import SCHEDULING_MISS_KEYS, scheduling_misses
+from ..services import Services
 from .pauses import PauseDetector
-from .services import Services
 from .token_probe import TokenProbe
 
 _TOKEN_AGE_KEY: Final = "stats.srp.time_since_token_last_received"

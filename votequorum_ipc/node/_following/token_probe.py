@@ -16,14 +16,14 @@ from __future__ import annotations
 import os
 from typing import Final
 
-from .._runtime.silence import move_on_after_silence, wait_for_daemon
-from ..cpg import SERVICE, Cpg
-from ..errors import TryAgain
-from ..ipc import Connection, connect, sibling
-from ..types.cpg import _PROBE_GROUP_PREFIX, CpgConfchg
-from ..wire.call import Call
-from ..wire.cpg import JOIN, JOIN_RESPONSE
-from .services import ReconnectBackoff, Reconnecting, Services
+from ..._runtime.silence import move_on_after_silence, wait_for_daemon
+from ...cpg import SERVICE, Cpg
+from ...errors import TryAgain
+from ...ipc import Connection, connect, sibling
+from ...types.cpg import _PROBE_GROUP_PREFIX, CpgConfchg
+from ...wire.call import Call
+from ...wire.cpg import JOIN, JOIN_RESPONSE
+from ..services import ReconnectBackoff, Reconnecting, Services
 
 _JOIN_WAIT: Final = 0.03
 """How long a query waits for the join that it has sent, in seconds. That is enough on a local network."""

@@ -10,8 +10,8 @@ import enum
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
-from ..errors import CsError
-from ..types import (
+from ...errors import CsError
+from ...types import (
     DEVICE_FLAGS,
     ClusterStatus,
     Device,
@@ -23,10 +23,10 @@ from ..types import (
     RingId,
     TotemStatistics,
 )
-from .explain import connectivity_remarks, unread, why_not_quorate
+from ..explain import connectivity_remarks, unread, why_not_quorate
 
 if TYPE_CHECKING:
-    from .overview import Overview
+    from ..overview import Overview
 
 
 def known_quorate(status: ClusterStatus) -> bool | None:

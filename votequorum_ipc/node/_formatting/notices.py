@@ -15,9 +15,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final
 
-from .._util.printing import pluralize, printable, utc_text
-from ..errors import CsError
-from ..types import (
+from ..._util.printing import pluralize, printable, utc_text
+from ...errors import CsError
+from ...types import (
     DEVICE_FLAGS,
     Change,
     Connected,
@@ -36,12 +36,12 @@ from ..types import (
     QuorumView,
     VotesChanged,
 )
-from .explain import device_state, flag_words, name_of, names_label, why_not_quorate
+from ..explain import device_state, flag_words, name_of, names_label, why_not_quorate
+from ..links import link_changes
 from .json_values import error_json, flag_names, known_quorate, ring_json, status_json, votes_json
-from .links import link_changes
 
 if TYPE_CHECKING:
-    from .overview import Overview
+    from ..overview import Overview
 
 Names = Mapping[int, str]
 

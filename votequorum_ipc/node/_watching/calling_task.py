@@ -13,7 +13,7 @@ import sys
 from collections.abc import Callable, Coroutine, Hashable
 from typing import Any, Final, TypeVar, cast
 
-from .._runtime.backend import current, running_loops
+from ..._runtime.backend import current, running_loops
 
 MethodT = TypeVar("MethodT", bound=Callable[[Any], Coroutine[Any, Any, Any]])
 

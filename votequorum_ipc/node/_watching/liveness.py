@@ -34,7 +34,7 @@ import math
 from dataclasses import dataclass
 from typing import Final
 
-from .failover import FailoverTimes
+from .._config.failover_times import FailoverTimes
 
 DEFAULT_TIMEOUT: Final = 1.5
 """The default timeout for one query, in seconds."""

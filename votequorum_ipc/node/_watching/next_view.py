@@ -24,7 +24,7 @@ import enum
 from collections.abc import Hashable, Iterable
 from dataclasses import replace
 
-from ..types import Change, Connected, QuorumChanged, QuorumState, QuorumView, RingId
+from ...types import Change, Connected, QuorumChanged, QuorumState, QuorumView, RingId
 
 
 class Origin(enum.Enum):

@@ -9,17 +9,17 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable
 
-from .._runtime.backend import move_on_after, steady_time
-from .._runtime.backend_protocol import Event
-from .._runtime.silence import SilenceScope, move_on_after_silence, wait_for_daemon
-from .._util.kernel import boottime, suspended
-from ..errors import BadHandle, CsError, Timeout, TryAgain
-from ..types import Change, ClusterStatus, Connected, Lost, RingId
-from .failover import FailoverTimes
-from .follow import TOO_LATE, Follower
+from ..._runtime.backend import move_on_after, steady_time
+from ..._runtime.backend_protocol import Event
+from ..._runtime.silence import SilenceScope, move_on_after_silence, wait_for_daemon
+from ..._util.kernel import boottime, suspended
+from ...errors import BadHandle, CsError, Timeout, TryAgain
+from ...types import Change, ClusterStatus, Connected, Lost, RingId
+from .._config.failover_times import FailoverTimes
+from .._following.pending_decision import PendingDecision
+from ..follow import TOO_LATE, Follower
+from ..services import Reconnecting, Services
 from .liveness import Liveness
-from .pending import PendingDecision
-from .services import Reconnecting, Services
 
 
 class Poller:

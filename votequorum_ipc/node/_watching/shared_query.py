@@ -14,9 +14,9 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Generic, TypeVar
 
-from .._runtime.backend import checkpoint, current
-from .._runtime.backend_protocol import Event
-from .._runtime.silence import is_silence_limited, wait_for_daemon
+from ..._runtime.backend import checkpoint, current
+from ..._runtime.backend_protocol import Event
+from ..._runtime.silence import is_silence_limited, wait_for_daemon
 
 T = TypeVar("T")
 

@@ -1,0 +1,7 @@
+"""Reaches verdicts without a search, and qualifies them.
+
+- `proofs` rules out a problem by counting votes.
+- `known_scenarios` shows a problem in a cluster that is too large to search.
+- `caveats` states the assumptions behind a verdict.
+- `qnetd_timeouts` warns if corosync-qnetd's vote can arrive too late.
+"""

@@ -1,0 +1,6 @@
+"""The parts of `watch`, which tracks quorum across daemon restarts.
+
+- `poller` connects and runs the queries, within the deadlines that `liveness` sets.
+- `shared_query` lets concurrent callers share one query.
+- `next_view` decides which view the iterating task gets, and `calling_task` identifies that task.
+"""
