@@ -18,7 +18,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from votequorum_ipc.check.vqsim_process import vqsim_command
+from votequorum_ipc.check._vqsim.process import vqsim_command
 from votequorum_ipc.cluster import ClusterConfig
 from votequorum_ipc.cluster.cluster import RING_SEQ_STEP
 

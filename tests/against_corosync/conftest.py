@@ -5,7 +5,7 @@ import pytest
 from harness import installation
 from harness.skipping import skip_unavailable
 from tests.against_corosync.real_parser import real_parser
-from votequorum_ipc.check.vqsim_process import why_unavailable
+from votequorum_ipc.check._vqsim.process import why_unavailable
 from votequorum_ipc.cluster.corosync_conf.releases import REFERENCE
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 
-from votequorum_ipc.check.qdevice_keys import startup_error
+from votequorum_ipc.check._configuration.qdevice_keys import startup_error
 from votequorum_ipc.cluster import ConfigurationError, effective_rules
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 

@@ -10,7 +10,7 @@ import pytest
 from harness.config import ENCRYPTED_TOTEM
 from harness.cref import CMap
 from harness.waiting import eventually
-from votequorum_ipc.check.settings import Method, differing_keys, method_for
+from votequorum_ipc.check._configuration.settings import Method, differing_keys, method_for
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 from votequorum_ipc.cluster.corosync_conf.sections import KNOWN_KEYS
 

@@ -12,11 +12,11 @@ import pytest
 from harness.skipping import skip_unavailable
 from tests.check.configurations import conf
 from votequorum_ipc.check import DeviceKind, Side, Story, StoryStep, check
-from votequorum_ipc.check.caveats import votes_for_refused_nodes
+from votequorum_ipc.check._configuration.qdevice_keys import device_kind
+from votequorum_ipc.check._symmetry.network_splits import normalize
+from votequorum_ipc.check._verdicts.caveats import votes_for_refused_nodes
 from votequorum_ipc.check.devices import DeviceModel, Groups
 from votequorum_ipc.check.events import DeviceFails, DeviceReturns, Event
-from votequorum_ipc.check.networks import normalize
-from votequorum_ipc.check.qdevice_keys import device_kind
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 from votequorum_ipc.types import TieBreaker

@@ -10,7 +10,7 @@ from harness.config import Config, Node
 from harness.faulty_cable import CUT, SOUND, Faults, FaultyCable
 from harness.waiting import DEADLINE, eventually_async
 from votequorum_ipc import Cmap, Cpg, CpgMessage, QuorumState, cluster_status, watch_quorum
-from votequorum_ipc.node.ring_check import RingCheck
+from votequorum_ipc.node._following.ring_check import RingCheck
 
 pytestmark = pytest.mark.thorough
 

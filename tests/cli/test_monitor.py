@@ -29,7 +29,7 @@ from tests.conftest import StartCluster, StartDaemon
 from votequorum_ipc.cli import monitor
 from votequorum_ipc.cluster import ClusterConfig
 from votequorum_ipc.daemon.simulation import open_simulation
-from votequorum_ipc.node.notices import notice
+from votequorum_ipc.node._formatting.notices import notice
 from votequorum_ipc.testing import simulated_cluster_in_thread
 
 from . import quorumtool

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from tests.check.configurations import conf, run, write
-from votequorum_ipc.check.caveats import conflicts_with_lease
+from votequorum_ipc.check._verdicts.caveats import conflicts_with_lease
 from votequorum_ipc.cli.health import FIGURES, judged
 from votequorum_ipc.node.overview import observe_once
 from votequorum_ipc.testing import ClusterConfig, DeviceConfig, NodeConfig, simulated_cluster

@@ -20,10 +20,10 @@ from votequorum_ipc import InfoFlags, Library, NodeInfo, NodeState, QuorumType, 
 from votequorum_ipc.cli.app import COMMANDS
 from votequorum_ipc.cli.common.tables import status_text
 from votequorum_ipc.cli.monitor import hook, notice_text
-from votequorum_ipc.node.json_values import overview_json
+from votequorum_ipc.node._formatting.json_values import overview_json
+from votequorum_ipc.node._formatting.notices import NoticeTracker, change_notice
 from votequorum_ipc.node.links import Statistics
 from votequorum_ipc.node.margin import margin
-from votequorum_ipc.node.notices import NoticeTracker, change_notice
 from votequorum_ipc.node.overview import Overview
 from votequorum_ipc.types import (
     Change,

@@ -13,8 +13,8 @@ import pytest
 from votequorum_ipc import InfoFlags, Library, QuorumState, QuorumType, QuorumView, RingId
 from votequorum_ipc.live.saving import save
 from votequorum_ipc.live.timeline import Timeline
+from votequorum_ipc.node._formatting.notices import Severity, cause_of, change_notice
 from votequorum_ipc.node.links import Statistics
-from votequorum_ipc.node.notices import Severity, cause_of, change_notice
 from votequorum_ipc.types import (
     Change,
     ClusterStatus,

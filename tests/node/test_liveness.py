@@ -4,8 +4,8 @@ import math
 
 import pytest
 
-from votequorum_ipc.node.failover import FailoverTimes
-from votequorum_ipc.node.liveness import GRACE_PERIOD, Liveness
+from votequorum_ipc.node._config.failover_times import FailoverTimes
+from votequorum_ipc.node._watching.liveness import GRACE_PERIOD, Liveness
 
 
 @pytest.fixture

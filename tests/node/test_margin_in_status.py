@@ -14,7 +14,7 @@ from harness.waiting import DEADLINE
 from votequorum_ipc import Cmap, cluster_status, watch_quorum
 from votequorum_ipc.cluster import TieBreaker
 from votequorum_ipc.ipc import sibling
-from votequorum_ipc.node.announced import _tie_breaker
+from votequorum_ipc.node._following.notifications import _tie_breaker
 from votequorum_ipc.testing import simulated_cluster
 from votequorum_ipc.types import Value, ValueType
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from votequorum_ipc.node.nodelist import listed_nodes
+from votequorum_ipc.node._config.nodelist import listed_nodes
 
 
 def test_address_falls_back_to_lowest_link() -> None:

@@ -10,8 +10,8 @@ import pytest
 from harness.config import Config
 from votequorum_ipc import Cfg, Cmap
 from votequorum_ipc.cmap import COROSYNC_2_KEY
-from votequorum_ipc.node.nodelist_reader import read_nodelist
-from votequorum_ipc.node.votes import node_votes
+from votequorum_ipc.node._config.configured_votes import node_votes
+from votequorum_ipc.node._config.nodelist_reader import read_nodelist
 from votequorum_ipc.testing import simulated_cluster
 
 

@@ -14,7 +14,7 @@ from votequorum_ipc import (
     RingId,
     TrackType,
 )
-from votequorum_ipc.node.announced import Announced
+from votequorum_ipc.node._following.notifications import Announced
 
 
 def nodelist(ring_id, members):

@@ -10,8 +10,8 @@ import trio.testing
 
 from tests.node.support import TOKEN_AGE
 from votequorum_ipc import cluster_status
+from votequorum_ipc.node._following.pending_decision import track_pending
 from votequorum_ipc.node.follow import open_follower
-from votequorum_ipc.node.pending import track_pending
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster
 
 

@@ -12,9 +12,9 @@ from hypothesis import strategies as st
 
 from tests.check.configurations import conf, with_totem
 from votequorum_ipc import Margin, cluster_status
+from votequorum_ipc.check._configuration.qdevice_keys import device_kind
+from votequorum_ipc.check._configuration.quorum_calculator import HealthyCluster
 from votequorum_ipc.check.failures import FailureAnalysis
-from votequorum_ipc.check.healthy_cluster import HealthyCluster
-from votequorum_ipc.check.qdevice_keys import device_kind
 from votequorum_ipc.cluster import ClusterConfig
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 from votequorum_ipc.testing import simulated_cluster

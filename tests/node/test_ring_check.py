@@ -21,8 +21,8 @@ from votequorum_ipc import (
     cluster_status,
     watch_quorum,
 )
+from votequorum_ipc.node._following.token_probe import TokenProbe
 from votequorum_ipc.node.follow import Follower
-from votequorum_ipc.node.token_probe import TokenProbe
 from votequorum_ipc.testing import Latency, simulated_cluster
 
 CPG_CLIENTS = "stats.ipcs.service2."

@@ -60,7 +60,8 @@ from votequorum_ipc import (
     watch_quorum,
 )
 from votequorum_ipc.ipc import Connection, exchange
-from votequorum_ipc.node import follow, liveness, poller, services, watch
+from votequorum_ipc.node import follow, services, watch
+from votequorum_ipc.node._watching import liveness, poller
 from votequorum_ipc.node.follow import Follower
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster
 

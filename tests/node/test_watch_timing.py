@@ -25,8 +25,8 @@ from votequorum_ipc import (
     cluster_status,
     watch_quorum,
 )
+from votequorum_ipc.node._following.ring_check import RingCheck
 from votequorum_ipc.node.follow import Follower, open_follower
-from votequorum_ipc.node.ring_check import RingCheck
 from votequorum_ipc.testing import simulated_cluster
 
 

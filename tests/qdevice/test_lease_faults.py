@@ -22,7 +22,7 @@ from hypothesis import strategies as st
 from votequorum_ipc import Access, Library, QuorumState, QuorumView, run_while_quorate, watch_quorum
 from votequorum_ipc.cluster import ClusterConfig
 from votequorum_ipc.fuzzing import check_application
-from votequorum_ipc.node.token_probe import TokenProbe
+from votequorum_ipc.node._following.token_probe import TokenProbe
 from votequorum_ipc.qdevice import Lease, run_qdevice
 from votequorum_ipc.strategies import Happening, fuzz_settings, happenings
 from votequorum_ipc.testing import DeviceConfig, SimulatedCluster, configuration

@@ -25,7 +25,7 @@ from tests.cli.command import ENVIRONMENT
 from tests.running.support import shorten_timeouts
 from votequorum_ipc import InvalidParam, run_while_quorate
 from votequorum_ipc._runtime.backend import move_on_after, shielded, sleep
-from votequorum_ipc.node.failover import FailoverTimes
+from votequorum_ipc.node._config.failover_times import FailoverTimes
 from votequorum_ipc.running import coroutine
 from votequorum_ipc.running.rules import Contender
 from votequorum_ipc.testing import SimulatedClusterProxy, simulated_cluster

@@ -15,7 +15,7 @@ import trio
 
 from votequorum_ipc import CsError, cluster_status, watch_quorum
 from votequorum_ipc.errors import BeingDecided
-from votequorum_ipc.node.failover import FailoverTimes
+from votequorum_ipc.node._config.failover_times import FailoverTimes
 from votequorum_ipc.node.watch import QuorumWatcher
 from votequorum_ipc.qdevice import QuorumDevice, View, run_qdevice
 from votequorum_ipc.types import ClusterStatus, Lost, QuorumState, QuorumView

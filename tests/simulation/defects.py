@@ -15,9 +15,9 @@ from unittest import mock
 import trio
 
 from votequorum_ipc.errors import CsError, Library
+from votequorum_ipc.node._watching.liveness import Liveness
+from votequorum_ipc.node._watching.poller import Poller
 from votequorum_ipc.node.follow import Follower
-from votequorum_ipc.node.liveness import Liveness
-from votequorum_ipc.node.poller import Poller
 from votequorum_ipc.node.watch import QuorumWatcher
 from votequorum_ipc.qdevice import device, run, withdrawal
 from votequorum_ipc.types import ClusterStatus, DispatchFlags, QuorumChanged, QuorumState, QuorumView

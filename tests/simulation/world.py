@@ -50,7 +50,7 @@ from votequorum_ipc.daemon.engine import Engine
 from votequorum_ipc.daemon.server import TRANSPORTS, Server
 from votequorum_ipc.daemon.services.base import NodeService
 from votequorum_ipc.errors import CsErrorCode
-from votequorum_ipc.node.failover import FailoverTimes
+from votequorum_ipc.node._config.failover_times import FailoverTimes
 from votequorum_ipc.testing import SimulatedCluster
 from votequorum_ipc.types import (
     ClusterStatus,

@@ -92,7 +92,7 @@ async def test_latest_in_another_thread(autojump_clock, monkeypatch, age, state)
             nursery.start_soon(watcher.__anext__)
             await trio.sleep(0.5)
             now = watcher.latest.asked_at + age
-            monkeypatch.setattr("votequorum_ipc.node.poller.boottime", lambda: now)
+            monkeypatch.setattr("votequorum_ipc.node._watching.poller.boottime", lambda: now)
             with ThreadPoolExecutor(1) as thread:
                 assert thread.submit(lambda: watcher.latest).result().state is state
             nursery.cancel_scope.cancel()
@@ -107,7 +107,7 @@ async def test_latest_during_a_query(autojump_clock, monkeypatch):
 
     async with simulated_cluster(3) as cluster, watch_quorum(cluster.address(1)) as watcher:
         view = await watcher.current()
-        monkeypatch.setattr("votequorum_ipc.node.poller.boottime", lambda: view.asked_at)
+        monkeypatch.setattr("votequorum_ipc.node._watching.poller.boottime", lambda: view.asked_at)
         done = trio.Event()
         states = set()
         async with trio.open_nursery() as nursery:

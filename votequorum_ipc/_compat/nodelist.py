@@ -1,3 +1,3 @@
-"""The former name of `votequorum_ipc.node.nodelist`."""
+"""The former name of `votequorum_ipc.node._config.nodelist`."""
 
-from votequorum_ipc.node.nodelist import *
+from votequorum_ipc.node._config.nodelist import *

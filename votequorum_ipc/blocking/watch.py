@@ -15,9 +15,9 @@ from typing import Self
 from .._runtime.blocking_backend import RunLock, close_blocking, run_blocking
 from ..errors import Timeout
 from ..ipc import Address
+from ..node._following.pending_decision import PendingDecision, track_pending
+from ..node._watching.liveness import GRACE_PERIOD
 from ..node.follow import cluster_status as async_cluster_status
-from ..node.liveness import GRACE_PERIOD
-from ..node.pending import PendingDecision, track_pending
 from ..node.watch import DEFAULT_TIMEOUT
 from ..node.watch import PATIENCE as PATIENCE
 from ..node.watch import QuorumWatcher as AsyncQuorumWatcher

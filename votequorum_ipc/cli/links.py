@@ -8,8 +8,8 @@ from typing import Final
 import click
 
 from ..errors import NotSupported, error_from_code
+from ..node._formatting.json_values import link_json
 from ..node.explain import connectivity_remarks, is_failure, unread, why_undecided
-from ..node.json_values import link_json
 from ..node.overview import observe_once
 from ..types import ClusterStatus, Link
 from .common import options, print_json_result, printable, run_without_loop, timeout_option

@@ -17,8 +17,8 @@ from .._runtime.backend import move_on_after
 from ..cpg import Cpg
 from ..errors import Access, NameNotFound, Security, Timeout
 from ..ipc import sibling
+from ..node._formatting.json_values import known_quorate, overview_json
 from ..node.explain import why_undecided
-from ..node.json_values import known_quorate, overview_json
 from ..node.overview import DECISION_SECONDS, Overview, read_once
 from ..node.watch import watch_quorum
 from ..types import ClusterStatus, ConfiguredNode, Member

@@ -17,9 +17,9 @@ from rich.cells import set_cell_size
 from rich.text import Text
 
 from .._util.printing import pluralize, printable
+from ..node._formatting.notices import STYLES, Notice
 from ..node.explain import device_state, name_of, names_label, why
 from ..node.links import slowest
-from ..node.notices import STYLES, Notice
 from ..types import (
     QDEVICE_NODEID,
     ClusterStatus,

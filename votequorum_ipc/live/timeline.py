@@ -12,8 +12,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from ..node._formatting.notices import Notice, NoticeTracker, Severity, notice
 from ..node.links import Statistics
-from ..node.notices import Notice, NoticeTracker, Severity, notice
 from ..types import Link, Lost, QuorumChanged, QuorumState, QuorumView, SchedulingMiss
 
 MAX_LINES: Final = 1_000

@@ -33,11 +33,11 @@ from .._util.printing import printable
 from ..errors import Access, CsError, Exist, InvalidParam, Library, MessageError, NotExist, Timeout
 from ..ipc import Address
 from ..ipc.handshake import nothing_listens
+from ..node._config.configured_votes import ConfiguredVotes
+from ..node._following.token_probe import TokenProbe
 from ..node.explain import CLEAR_DEVICE_NAME, PCS_HINT
 from ..node.margin import is_corosync_qdevice
 from ..node.services import Services
-from ..node.token_probe import TokenProbe
-from ..node.votes import ConfiguredVotes
 from ..retry import Backoff, retry
 from ..types import (
     DispatchFlags,

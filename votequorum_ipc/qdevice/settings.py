@@ -17,11 +17,11 @@ from .._runtime.silence import move_on_after_silence
 from ..cmap import Cmap
 from ..errors import CsError, TryAgain
 from ..ipc import Address
-from ..node.failover import MODEL, TIMEOUT_KEYS, FailoverTimes
-from ..node.nodelist import PREFIX
-from ..node.nodelist_reader import read_nodelist
+from ..node._config.configured_votes import VOTE_KEYS, ConfiguredVotes, member_votes
+from ..node._config.failover_times import MODEL, TIMEOUT_KEYS, FailoverTimes
+from ..node._config.nodelist import PREFIX
+from ..node._config.nodelist_reader import read_nodelist
 from ..node.services import Services
-from ..node.votes import VOTE_KEYS, ConfiguredVotes, member_votes
 from ..types import ALL_TRACK_TYPES, FEATURES, InfoFlags, NodeInfo, Value
 from .schedule import Timeouts
 

@@ -25,7 +25,7 @@ from .._runtime.backend_protocol import Event
 from .._runtime.silence import move_on_after_silence
 from ..errors import CsError
 from ..ipc import Connection, wait_for_any
-from ..node.token_probe import TokenProbe
+from ..node._following.token_probe import TokenProbe
 from ..types import DispatchFlags
 from ..votequorum import Votequorum
 from .schedule import Schedule

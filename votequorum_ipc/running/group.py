@@ -19,8 +19,8 @@ from ..cmap import Cmap
 from ..cpg import Cpg
 from ..errors import FailedOperation, InvalidParam, Library, NotSupported, Timeout
 from ..ipc import wait_for_any
-from ..node.nodelist import RELOADING, listed_nodes
-from ..node.nodelist_reader import read_nodelist
+from ..node._config.nodelist import RELOADING, listed_nodes
+from ..node._config.nodelist_reader import read_nodelist
 from ..quorum import Quorum
 from ..types import (
     ALL_TRACK_TYPES,

@@ -18,7 +18,7 @@ from .._runtime.backend import checkpoint
 from .._runtime.silence import move_on_after_silence
 from .._util.kernel import boottime
 from ..errors import Access, CsError, InvalidParam, NotSupported, Security, TryAgain
-from ..node.failover import FailoverTimes
+from ..node._config.failover_times import FailoverTimes
 from ..node.services import ReconnectBackoff, Reconnecting
 from .group import LockGroup
 from .permit import Permission

@@ -2,7 +2,7 @@
 
 The protocol in `rules` assumes that any two quorate partitions share a node or the quorum device. See
 votequorum(5) and corosync.conf(5) for the settings that break this assumption. It can also fail until
-corosync has seen all nodes, as `node.votes` explains. Only one of the quorate partitions then takes part.
+corosync has seen all nodes, as `node._config.configured_votes` explains. Only one of the quorate partitions then takes part.
 """
 
 from __future__ import annotations
@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Final, NamedTuple
 
-from ..node.failover import MODEL, TIMEOUT_KEYS, FailoverTimes
-from ..node.nodelist_reader import read_nodelist
-from ..node.votes import MAX_VOTES, member_votes, node_votes
+from ..node._config.configured_votes import MAX_VOTES, member_votes, node_votes
+from ..node._config.failover_times import MODEL, TIMEOUT_KEYS, FailoverTimes
+from ..node._config.nodelist_reader import read_nodelist
 from ..types import FEATURES, InfoFlags, NodeInfo, RingId, Value
 from .group import LockGroup
 from .rules import Terms

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from .nodes import RingId
 
 _PROBE_GROUP_PREFIX: Final = "votequorum-ipc-probe:"
-"""The start of the group names that `node.token_probe` uses."""
+"""The start of the group names that `node._following.token_probe` uses."""
 
 
 class CpgReason(enum.IntEnum):

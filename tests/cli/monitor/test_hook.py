@@ -28,8 +28,8 @@ from tests.conftest import StartDaemon
 from votequorum_ipc import QuorumView, cluster_status
 from votequorum_ipc._process.session import Outcome, SessionCommand
 from votequorum_ipc.cli.monitor import hook, monitor, watching
+from votequorum_ipc.node._formatting.notices import Notice, notice
 from votequorum_ipc.node.follow import Follower
-from votequorum_ipc.node.notices import Notice, notice
 from votequorum_ipc.testing import DeviceConfig, SimulatedCluster, simulated_cluster
 
 EXAMPLES = ROOT / "examples" / "monitor"

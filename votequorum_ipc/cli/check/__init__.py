@@ -12,8 +12,8 @@ from typing import Any
 import click
 
 from ...check import DeviceKind
+from ...check._advice.suggest import Goal
 from ...check.report import BUILT_IN_NAMES, EXIT_PROBLEM
-from ...check.suggest import Goal
 from ..common import FAILED, address_option
 from .consistency import print_differences
 from .counterexamples import confirm_all, print_counterexample

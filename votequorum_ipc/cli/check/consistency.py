@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import click
 
-from ...check.consistency import Difference, differences
+from ...check._configuration.consistency import Difference, differences
 from ...check.report import EXIT_PROBLEM
 from ..common import print_json, printable
 from .inputs import Source

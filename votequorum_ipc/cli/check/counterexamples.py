@@ -9,10 +9,10 @@ from typing import Final
 import click
 
 from ...check import Reachability, Report, Story, replay
-from ...check.descriptions import format_nodeids
+from ...check._configuration.descriptions import format_nodeids
+from ...check._vqsim.process import run_vqsim, why_unavailable
+from ...check._vqsim.script import script, with_short_timeouts
 from ...check.scenario import depends_on_message_order
-from ...check.vqsim_process import run_vqsim, why_unavailable
-from ...check.vqsim_script import script, with_short_timeouts
 from ...cluster import ClusterConfig
 from .options import Options
 from .results import Result

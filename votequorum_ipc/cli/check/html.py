@@ -16,7 +16,7 @@ def write_page(result: Result, file: Path, accepted: Collection[str]) -> bool:
     if find_spec("jinja2") is None:
         print_error(missing_package("--html", "jinja2", extra="cli"), "check")
         return False
-    from ...check.page import page  # requires jinja2
+    from ...check._rendering.html_page import page  # requires jinja2
 
     html = page(
         result.source.name,

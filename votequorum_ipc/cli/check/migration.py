@@ -8,12 +8,12 @@ from pathlib import Path
 import click
 
 from ...check import Report
+from ...check._configuration.descriptions import name_nodes
 from ...check._migration.plan import Plan, Step
 from ...check._migration.planner import plan_migration
 from ...check._migration.warning_text import restart_warnings
-from ...check.caveats import conflicts_with_lease
-from ...check.descriptions import name_nodes
-from ...check.qnetd_timeouts import timeout_warning
+from ...check._verdicts.caveats import conflicts_with_lease
+from ...check._verdicts.qnetd_timeouts import timeout_warning
 from ...check.report import BUILT_IN_NAMES, EXIT_INCONCLUSIVE, EXIT_OK, EXIT_PROBLEM
 from ...node.explain import LEASE_CONFLICT
 from ..common import print_json, printable

@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 
 import click
 
-from ...check.availability import FailureProbabilities, unavailability
+from ...check._advice.availability import FailureProbabilities, unavailability
 from ...cluster.corosync_conf.releases import Release, release
 
 _HELP_SECTIONS: Final = {

@@ -10,11 +10,16 @@ from typing import Any, Final
 import click
 
 from ...check import Bounds, DeviceKind, Property, Report, Stopped, check
-from ...check.availability import Estimate
-from ...check.caveats import conflicts_with_lease
-from ...check.qdevice_keys import device_kind, device_warnings, startup_error, unchecked_device_settings
-from ...check.qnetd_timeouts import timeout_warning
-from ...check.remedies import with_remedies
+from ...check._advice.availability import Estimate
+from ...check._advice.remedies import with_remedies
+from ...check._configuration.qdevice_keys import (
+    device_kind,
+    device_warnings,
+    startup_error,
+    unchecked_device_settings,
+)
+from ...check._verdicts.caveats import conflicts_with_lease
+from ...check._verdicts.qnetd_timeouts import timeout_warning
 from ...check.report import (
     EXIT_INCONCLUSIVE,
     EXIT_OK,
@@ -24,8 +29,8 @@ from ...check.report import (
 )
 from ...check.report_json import availability_json, report_json
 from ...check.search import MIN_SECONDS
+from ...node._formatting.json_values import status_json
 from ...node.explain import LEASE_CONFLICT
-from ...node.json_values import status_json
 from .inputs import Source
 from .options import Options, combine_probabilities, validate_components
 from .progress import ProgressPrinter, show_status

@@ -21,8 +21,8 @@ from ...cluster.options import KEYS_AT_START, TIE_BREAKER_NODE
 from ...cmap import Cmap
 from ...errors import CsError, error_from_code
 from ...ipc import sibling
+from ...node._formatting.json_values import known_quorate
 from ...node.explain import unread
-from ...node.json_values import known_quorate
 from ...node.overview import read_once
 from ...types import FEATURES, ClusterStatus, InfoFlags, TieBreaker, Value
 

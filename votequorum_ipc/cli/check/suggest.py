@@ -9,9 +9,9 @@ from typing import Any
 import click
 
 from ...check import Progress
+from ...check._advice.suggest import Goal, Requirement, Suggestion, quorum_section, suggestions
 from ...check.report import EXIT_INCONCLUSIVE, EXIT_OK, EXIT_PROBLEM, title
 from ...check.report_json import verdict_json
-from ...check.suggest import Goal, Requirement, Suggestion, quorum_section, suggestions
 from ..common import print_json
 from .inputs import read_file
 from .options import Options

@@ -11,8 +11,8 @@ from rich.table import Table
 from rich.text import Text
 
 from ...check import Reachability, Report, Stopped, Story, Verdict
-from ...check.descriptions import WARNING_PREFIX, describe_device
-from ...check.failure_text import FailureText
+from ...check._configuration.descriptions import WARNING_PREFIX, describe_device
+from ...check._rendering.failure_text import FailureText
 from ...check.report import EXIT_INCONCLUSIVE, EXIT_OK, EXIT_PROBLEM, has_interruption, is_problem, title
 from ...check.scenario import collapse_starts, describe_state
 from ..common import print_json, printable

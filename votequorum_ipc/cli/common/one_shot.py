@@ -14,7 +14,7 @@ from ..._runtime.backend import move_on_after
 from ..._runtime.blocking_backend import run_blocking
 from ...errors import CsError, InvalidParam, Timeout
 from ...ipc import Address, sibling
-from ...node.pending import track_pending
+from ...node._following.pending_decision import track_pending
 from ...votequorum import Votequorum
 from .reporting import fail
 

@@ -10,7 +10,7 @@ import click
 
 from ..._util.printing import json_text, printable, utc_now
 from ...errors import CsError
-from ...node.json_values import error_json
+from ...node._formatting.json_values import error_json
 
 FAILED: Final = 1
 """Exit status for an error. For `status`, it means that the quorum state is unknown."""

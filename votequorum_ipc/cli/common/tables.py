@@ -15,6 +15,7 @@ from rich.table import Table
 from rich.text import Text
 
 from ..._util.printing import pluralize, printable
+from ...node._formatting.json_values import known_quorate
 from ...node.explain import (
     connectivity_remarks,
     device_words,
@@ -24,7 +25,6 @@ from ...node.explain import (
     unread,
     why_not_quorate,
 )
-from ...node.json_values import known_quorate
 from ...node.overview import Overview
 from ...types import QDEVICE_NODEID, ClusterStatus, Device, Link, Member, NodeInfo, QuorumType
 

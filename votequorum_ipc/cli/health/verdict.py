@@ -8,6 +8,8 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from ...errors import Access, CsError, InvalidParam, Security, TryAgain
+from ...node._config.configured_votes import member_votes
+from ...node._formatting.json_values import error_json
 from ...node.explain import (
     LEASE_CONFLICT,
     connectivity_remarks,
@@ -16,10 +18,8 @@ from ...node.explain import (
     unread,
     why_not_quorate,
 )
-from ...node.json_values import error_json
 from ...node.margin import is_corosync_qdevice
 from ...node.overview import Overview
-from ...node.votes import member_votes
 from ...types import ClusterStatus, InfoFlags
 from .figures import UNITS, Figure, figures_of
 from .ranges import allows

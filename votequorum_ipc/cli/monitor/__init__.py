@@ -13,7 +13,7 @@ import trio
 from rich.text import Text
 
 from ..._process.session import SessionCommand
-from ...node.notices import STYLES, Notice
+from ...node._formatting.notices import STYLES, Notice
 from ...qdevice.systemd import Notifier
 from ..common import json_text, options, run, seconds_option, until_interrupted
 from ..common.output import LossyOutput

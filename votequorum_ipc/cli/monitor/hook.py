@@ -17,8 +17,8 @@ from typing import IO, Any, Final, NoReturn
 import trio
 
 from ..._process.session import Outcome, SessionCommand
+from ...node._formatting.notices import Notice, Severity, notice
 from ...node.explain import why
-from ...node.notices import Notice, Severity, notice
 from ...types import QuorumView
 from ..common import json_text, printable, utc_now
 from .watching import state_now

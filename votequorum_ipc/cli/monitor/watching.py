@@ -14,8 +14,8 @@ from typing import Final
 import trio
 
 from ...errors import Access, Security
-from ...node.json_values import overview_json
-from ...node.notices import Notice, NoticeTracker
+from ...node._formatting.json_values import overview_json
+from ...node._formatting.notices import Notice, NoticeTracker
 from ...node.overview import Observer, Overview
 from ...node.watch import watch_quorum
 from ...types import QuorumState, QuorumType, QuorumView

@@ -13,7 +13,7 @@ from typing import Any, Final
 import click
 import trio
 
-from ...node.json_values import ring_json
+from ...node._formatting.json_values import ring_json
 from ...qdevice import Ballot, Command, Commands, QuorumDevice, run_qdevice
 from ...qdevice.commands import reusing_supervisors
 from ...qdevice.record import open_recorder, runtime_directory

@@ -9,8 +9,8 @@ from typing import Any, Final
 
 import click
 
+from ...node._formatting.json_values import flag_names, ring_json
 from ...node.explain import device_state
-from ...node.json_values import flag_names, ring_json
 from ...qdevice.record import Ballot, read_record, runtime_directory
 from ...types import DEVICE_FLAGS, InfoFlags, NodeInfo
 from ..common import on_votequorum, options, print_json_result, printable, run_without_loop, timeout_option
