@@ -10,7 +10,7 @@ QUOTED = re.findall(r'^`\w+`: "([^"]+)"', TEXT, re.MULTILINE)
 SOURCES = [
     path
     for package in ("ipc", "node", "_runtime")
-    for path in (ROOT / "votequorum_ipc" / package).glob("*.py")
+    for path in (ROOT / "votequorum_ipc" / package).rglob("*.py")
 ]
 
 

@@ -2,7 +2,8 @@
 
 The protocol in `rules` assumes that any two quorate partitions share a node or the quorum device. See
 votequorum(5) and corosync.conf(5) for the settings that break this assumption. It can also fail until
-corosync has seen all nodes, as `node._config.configured_votes` explains. Only one of the quorate partitions then takes part.
+corosync has seen all nodes, as `node._config.configured_votes` explains. Only one of the quorate partitions
+then takes part.
 """
 
 from __future__ import annotations
