@@ -1,7 +1,8 @@
 """The modules to mutate, and the tests to run for each.
 
-Tests are found by name: `node/watch.py` is tested by `tests/node/test_watch*.py`. The smallest files run
-first, because pytest stops at the first failure. `_EXTRA_TESTS` lists the modules and their other tests.
+Tests are found by name: `node/watch.py` is tested by `tests/node/test_watch*.py`. A private subpackage shares
+its parent's test directory. The smallest files run first, because pytest stops at the first failure.
+`_EXTRA_TESTS` lists the modules and their other tests.
 """
 
 from __future__ import annotations
@@ -51,14 +52,14 @@ _EXTRA_TESTS: Final[Mapping[str, tuple[str, ...]]] = {
         "tests/ipc/test_signals.py",
     ),
     "node/follow.py": ("tests/node/test_watch_timing.py", "tests/node/test_watch.py"),
-    "node/announced.py": (
+    "node/_following/notifications.py": (
         "tests/node/test_follow.py",
         "tests/node/test_watch_timing.py",
         "tests/node/test_watch.py",
         "tests/against_corosync/test_reload.py",
     ),
     "node/watch.py": ("tests/blocking/test_watch.py",),
-    "node/sharing.py": ("tests/node/test_watch_shared.py", "tests/blocking/test_watch.py"),
+    "node/_watching/shared_query.py": ("tests/node/test_watch_shared.py", "tests/blocking/test_watch.py"),
     "wire/any_message.py": _WIRE,
     "wire/fast_struct.py": _WIRE,
     "wire/fields.py": _WIRE,
@@ -97,8 +98,9 @@ _EXTRA_TESTS: Final[Mapping[str, tuple[str, ...]]] = {
 
 
 def _matching_tests(module: str) -> list[str]:
-    path = Path("tests", module)
-    found = (ROOT / path.parent).glob(f"test_{path.stem}*.py")
+    path = Path(module)
+    public_packages = [name for name in path.parent.parts if not name.startswith("_")]
+    found = ROOT.joinpath("tests", *public_packages).glob(f"test_{path.stem}*.py")
     return [str(file.relative_to(ROOT)) for file in sorted(found, key=lambda file: file.stat().st_size)]
 
 

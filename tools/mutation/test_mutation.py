@@ -57,6 +57,10 @@ def test_configured_modules_and_tests_exist() -> None:
     assert [path for path in paths if not (ROOT / path).exists()] == []
 
 
+def test_private_subpackage_finds_its_tests() -> None:
+    assert "tests/node/test_notifications.py" in PLAN["node/_following/notifications.py"]
+
+
 @pytest.mark.parametrize("module", sorted({module for module, _ in allowlist()}))
 def test_allowlisted_mutants_still_exist(module: str) -> None:
     existing = {mutant.name for mutant in mutants((ROOT / PACKAGE / module).read_text())}
