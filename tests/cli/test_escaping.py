@@ -25,7 +25,7 @@ from votequorum_ipc.cluster import ClusterConfig, NodeConfig
 from votequorum_ipc.exporter.collector import CorosyncCollector
 from votequorum_ipc.live import panes
 from votequorum_ipc.live.outlook import outlook
-from votequorum_ipc.node.notices import NoticeTracker
+from votequorum_ipc.node._formatting.notices import NoticeTracker
 from votequorum_ipc.node.overview import read_once
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster_in_thread
 from votequorum_ipc.trace.messages import Client, Program, Trouble

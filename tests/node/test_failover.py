@@ -1,6 +1,6 @@
 """The failover times that follow from corosync's timeouts."""
 
-from votequorum_ipc.node.failover import FailoverTimes
+from votequorum_ipc.node._config.failover_times import FailoverTimes
 
 
 def test_failover_includes_device_and_margin():

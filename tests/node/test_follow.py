@@ -46,9 +46,10 @@ from votequorum_ipc import (
 )
 from votequorum_ipc._runtime.backend import steady_time
 from votequorum_ipc.daemon import ServerConnection
-from votequorum_ipc.node import follow, ring_check
-from votequorum_ipc.node.announced import Announced
-from votequorum_ipc.node.failover import FailoverTimes
+from votequorum_ipc.node import follow
+from votequorum_ipc.node._config.failover_times import FailoverTimes
+from votequorum_ipc.node._following import ring_check
+from votequorum_ipc.node._following.notifications import Announced
 from votequorum_ipc.node.follow import Follower, open_follower
 from votequorum_ipc.testing import simulated_cluster
 from votequorum_ipc.wire import message_id

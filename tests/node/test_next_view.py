@@ -4,7 +4,7 @@ import pytest
 
 from tests.node.support import NOT_QUORATE, QUORATE, UNKNOWN
 from votequorum_ipc import Connected, ExpectedVotesChanged, QuorumChanged, QuorumView, cluster_status
-from votequorum_ipc.node.handover import Handover, Origin
+from votequorum_ipc.node._watching.next_view import Handover, Origin
 from votequorum_ipc.testing import simulated_cluster
 
 

@@ -8,8 +8,8 @@ import trio
 
 from tests.node.support import RECOVERY_COUNT, RING_COUNT, TOKEN_AGE, TOKEN_COUNT
 from votequorum_ipc import BadHandle, Library, RingId
-from votequorum_ipc.node import ring_check
-from votequorum_ipc.node.failover import FailoverTimes
+from votequorum_ipc.node._config.failover_times import FailoverTimes
+from votequorum_ipc.node._following import ring_check
 
 FAILOVER = FailoverTimes(token=3, consensus=4, device=0, decision=0)
 RING = RingId(1, 4)

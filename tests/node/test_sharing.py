@@ -2,7 +2,7 @@
 
 import trio
 
-from votequorum_ipc.node.sharing import SharedQuery
+from votequorum_ipc.node._watching.shared_query import SharedQuery
 
 
 async def test_result_never_predates_call(autojump_clock):

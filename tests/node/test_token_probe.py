@@ -7,8 +7,8 @@ import pytest
 import trio.testing
 
 from votequorum_ipc import Security
+from votequorum_ipc.node._following.token_probe import TokenProbe
 from votequorum_ipc.node.services import Services
-from votequorum_ipc.node.token_probe import TokenProbe
 from votequorum_ipc.testing import simulated_cluster
 
 

@@ -15,7 +15,7 @@ import trio.testing
 from votequorum_ipc import Access, MessageError
 from votequorum_ipc.daemon import listener
 from votequorum_ipc.daemon.services.cpg import CpgService
-from votequorum_ipc.node import token_probe
+from votequorum_ipc.node._following import token_probe
 from votequorum_ipc.qdevice import QuorumDevice, Timeouts, run_qdevice
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from votequorum_ipc import NodeInfo, NodeState
-from votequorum_ipc.node.votes import ConfiguredVotes
+from votequorum_ipc.node._config.configured_votes import ConfiguredVotes
 
 from .small_clusters import can_coexist, can_split, cmap_keys, configurations, partitions, small_clusters
 from .support import CAST

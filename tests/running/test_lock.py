@@ -22,7 +22,7 @@ from tests.qdevice.support import NONE
 from votequorum_ipc import Cfg, Cmap, Cpg, Quorum, Votequorum
 from votequorum_ipc._util.kernel import boottime
 from votequorum_ipc.errors import Access, InvalidParam, NotSupported, TryAgain
-from votequorum_ipc.node.failover import FailoverTimes
+from votequorum_ipc.node._config.failover_times import FailoverTimes
 from votequorum_ipc.running import lock
 from votequorum_ipc.running.group import LockGroup, decode, encode
 from votequorum_ipc.running.lock import LockPermit

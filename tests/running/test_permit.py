@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from votequorum_ipc import Access, QuorumWatcher
-from votequorum_ipc.node import poller
+from votequorum_ipc.node._watching import poller
 from votequorum_ipc.running import permit as permit_module
 from votequorum_ipc.running.permit import QuorumPermit
 

@@ -14,7 +14,7 @@ from votequorum_ipc._runtime.backend import sleep
 from votequorum_ipc._util.printing import json_text, printable
 from votequorum_ipc.blocking import Cfg, Votequorum
 from votequorum_ipc.cluster import ClusterConfig, NodeConfig
-from votequorum_ipc.node.notices import NoticeTracker
+from votequorum_ipc.node._formatting.notices import NoticeTracker
 from votequorum_ipc.qdevice import run_qdevice
 from votequorum_ipc.testing import (
     DeviceConfig,
