@@ -18,7 +18,7 @@ import trio
 
 from harness import leftovers
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig
-from votequorum_ipc.fuzzing.processes import process_state
+from votequorum_ipc.fuzzing._programs.processes import process_state
 from votequorum_ipc.testing import simulated_cluster
 from votequorum_ipc.types import TransportName
 

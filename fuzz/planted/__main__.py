@@ -21,8 +21,8 @@ from typing import Any, Final, NamedTuple
 import click
 from hypothesis.errors import Flaky
 
-from votequorum_ipc.fuzzing import runs
-from votequorum_ipc.fuzzing.engine import EngineCase, current_case
+from votequorum_ipc.fuzzing._shrinking import time_limits
+from votequorum_ipc.fuzzing._shrinking.hypothesis_internals import EngineCase, current_case
 from votequorum_ipc.ring.files import SHM_DIRECTORY
 
 from . import DIRECTORY, NO_BUG, ROLES, Program, parsers, passes, seeded
@@ -164,7 +164,7 @@ def run_once(role: str, recipe: dict[str, Any], seed: int, run: Run) -> None:
     try:
         seeded(recipe, role, seed)()
     except _Stop:
-        runs.forget()
+        time_limits.forget()
     except (AssertionError, Flaky) as error:
         run.mark_failed()
         run.report = _with_notes(error)

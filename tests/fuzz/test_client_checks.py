@@ -9,7 +9,7 @@ import pytest
 from fuzz.targets import client, hostile_server
 from votequorum_ipc import Quorum, Votequorum
 from votequorum_ipc.errors import MessageError
-from votequorum_ipc.fuzzing.responders import zeros
+from votequorum_ipc.fuzzing._hostile_server.generic_responses import zeros
 from votequorum_ipc.ring.buffer import Ring
 from votequorum_ipc.strategies.cases import Act, Frame, FrameBurst, RingBurst, ServerScript
 from votequorum_ipc.strategies.messages import MESSAGES

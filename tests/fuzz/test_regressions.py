@@ -14,7 +14,7 @@ import trio
 from fuzz.targets import hostile_server
 from harness.waiting import DEADLINE
 from votequorum_ipc import CsError
-from votequorum_ipc.fuzzing.scripted import ScriptedServer
+from votequorum_ipc.fuzzing._hostile_server.connection import ScriptedServer
 from votequorum_ipc.ipc import connect
 from votequorum_ipc.strategies.handshakes import ServerScript
 from votequorum_ipc.strategies.messages import Frame

@@ -12,8 +12,8 @@ import trio.testing
 
 from harness.waiting import DEADLINE
 from votequorum_ipc import CsError, ipc
+from votequorum_ipc.fuzzing._hostile_server.connection import ScriptedServer, Session
 from votequorum_ipc.fuzzing.attacker import Attacker
-from votequorum_ipc.fuzzing.scripted import ScriptedServer, Session
 from votequorum_ipc.fuzzing.server import running_server
 from votequorum_ipc.strategies import cases
 from votequorum_ipc.strategies.cases import (

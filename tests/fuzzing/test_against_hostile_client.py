@@ -19,21 +19,11 @@ from harness.config import Config
 from harness.installation import program
 from harness.waiting import DEADLINE
 from tests.fuzzing.support import CONNECT, GETINFO
-from votequorum_ipc.fuzzing import (
-    ProgramFailed,
-    answers,
-    attack,
-    calling,
-    check_server,
-    leaks,
-    memory,
-    reduction,
-    runs,
-    server_runs,
-    serving,
-    starting,
-)
-from votequorum_ipc.fuzzing.memory import process_memory
+from votequorum_ipc.fuzzing import ProgramFailed, answers, attack, calling, check_server, serving
+from votequorum_ipc.fuzzing._check_server import against_hostile_client, leaks, reduction
+from votequorum_ipc.fuzzing._programs import memory, startup_retries
+from votequorum_ipc.fuzzing._programs.memory import process_memory
+from votequorum_ipc.fuzzing._shrinking import time_limits
 from votequorum_ipc.strategies import cases, fuzz_settings
 from votequorum_ipc.strategies.cases import Send
 from votequorum_ipc.wire import votequorum
@@ -81,9 +71,11 @@ def server(build, monkeypatch):
     """A function that returns the command of own/workers.c."""
     monkeypatch.setenv("ASAN_OPTIONS", "symbolize=0")  # Symbolizing takes most of the time.
     monkeypatch.setenv("TSAN_OPTIONS", "symbolize=0")
-    monkeypatch.setattr(server_runs, "_IDLE_TIMEOUT", DEADLINE)
-    monkeypatch.setattr(server_runs, "STOP_TIMEOUT", DEADLINE)
-    monkeypatch.setattr(runs, "LONG_GRACE", runs.SHORT_GRACE)  # A failed shutdown waits for all of it.
+    monkeypatch.setattr(against_hostile_client, "_IDLE_TIMEOUT", DEADLINE)
+    monkeypatch.setattr(against_hostile_client, "STOP_TIMEOUT", DEADLINE)
+    monkeypatch.setattr(
+        time_limits, "LONG_GRACE", time_limits.SHORT_GRACE
+    )  # A failed shutdown waits for all of it.
 
     def command(bug="none", *, worker="thread", stop="0", sanitizer=ASAN):
         if build(sanitizer) is None:
@@ -318,14 +310,14 @@ def test_server_that_is_never_ready_fails(server, variable):
 
 
 def test_refusal_caused_by_attack_fails(server, monkeypatch):
-    monkeypatch.setattr(server_runs, "_EXIT_TIMEOUT", 0)
+    monkeypatch.setattr(against_hostile_client, "_EXIT_TIMEOUT", 0)
     assert "was not served (refused" in report_of(server("one-client"))
 
 
 @pytest.mark.parametrize("bug", ["beside-attacker", "after-attacker"])
 def test_refusal_at_either_probe_fails(server, monkeypatch, bug):
     """The server only refuses clients while the attacker is connected, or only once it has left."""
-    monkeypatch.setattr(server_runs, "_EXIT_TIMEOUT", 0)
+    monkeypatch.setattr(against_hostile_client, "_EXIT_TIMEOUT", 0)
     check_server(server(bug), ADDRESS, HARMLESS)
     assert "was not served (refused" in report_of(server(bug))
 
@@ -335,7 +327,7 @@ def short_leak_timeout(monkeypatch):
     def find_leak(pid, before, repeat, timeout):
         return leaks.find_leak(pid, before, repeat, 0.1)
 
-    monkeypatch.setattr(server_runs, "find_leak", find_leak)
+    monkeypatch.setattr(against_hostile_client, "find_leak", find_leak)
 
 
 @pytest.mark.usefixtures("short_leak_timeout")
@@ -381,13 +373,13 @@ def test_exit_after_last_probe_fails(tmp_path, ending, grace, expected):
     command = ["sh", "-c", ending]
     with subprocess.Popen(command) as process, (tmp_path / "output").open("w+b") as output:
         process.wait()
-        run = runs.Run(DEADLINE, is_reported=True, grace=grace)
-        assert server_runs._Server(command, process, output, run).inspect().description == expected
+        run = time_limits.Run(DEADLINE, is_reported=True, grace=grace)
+        assert against_hostile_client._Server(command, process, output, run).inspect().description == expected
 
 
 def test_busy_custom_probe_delays_one_case(server, monkeypatch):
     waits = []
-    monkeypatch.setattr(starting.Retries, "wait", lambda retries: waits.append(retries))
+    monkeypatch.setattr(startup_retries.Retries, "wait", lambda retries: waits.append(retries))
 
     @few
     @given(st.integers(0, 3))
@@ -408,7 +400,7 @@ def test_answers_wait_for_starting_server(server, variable):
 
 
 def test_answers_of_server_that_is_never_ready(server, monkeypatch):
-    monkeypatch.setattr(calling, "Retries", lambda _: starting.Retries(0.01))
+    monkeypatch.setattr(calling, "Retries", lambda _: startup_retries.Retries(0.01))
     with serving(["env", "REFUSALS=999999", *server()], ADDRESS):
         assert answers(ADDRESS, [SETVOTES]) == [calling.Refusal("TryAgain")]
 
@@ -531,7 +523,7 @@ trio.run(main)
 @pytest.mark.extended
 @pytest.mark.slow
 def test_exception_at_shutdown_fails(monkeypatch):
-    monkeypatch.setattr(server_runs, "STOP_TIMEOUT", DEADLINE)
+    monkeypatch.setattr(against_hostile_client, "STOP_TIMEOUT", DEADLINE)
     report = report_of([sys.executable, "-c", PYTHON_SERVER], probe=GETINFO.data, timeout=DEADLINE)
     assert "uncaught exception at shutdown" in report
     assert "ZeroDivisionError" in report
@@ -569,8 +561,8 @@ def test_spinning_server_delays_one_case(server, monkeypatch):
 
 def test_report_after_busy_shutdown_fails(server, monkeypatch):
     """LeakSanitizer computes for a long time before it prints anything."""
-    monkeypatch.setattr(server_runs, "STOP_TIMEOUT", 0)
-    monkeypatch.setattr(server_runs, "_IDLE_TIMEOUT", 0)
+    monkeypatch.setattr(against_hostile_client, "STOP_TIMEOUT", 0)
+    monkeypatch.setattr(against_hostile_client, "_IDLE_TIMEOUT", 0)
     command = ["env", "SLOW_STOP=1", *server("double-free", worker="none")]
     check_server(command, ADDRESS, HARMLESS)
     assert "attempting double-free" in report_of(command)
@@ -585,7 +577,7 @@ def test_spinning_shutdown_delays_one_case(server, monkeypatch):
         return wait_until_idle(pids, 0.01)
 
     monkeypatch.setattr(memory, "wait_until_idle", wait_briefly)
-    monkeypatch.setattr(server_runs, "STOP_TIMEOUT", 0)
+    monkeypatch.setattr(against_hostile_client, "STOP_TIMEOUT", 0)
     monkeypatch.setattr(process_memory, "spinning_shutdowns", set())
 
     @few
@@ -595,7 +587,7 @@ def test_spinning_shutdown_delays_one_case(server, monkeypatch):
         check_server(server(worker="none", stop="spin"), ADDRESS, HARMLESS)
 
     check()
-    assert timeouts.count(server_runs._BUSY_SHUTDOWN_TIMEOUT) == 1
+    assert timeouts.count(against_hostile_client._BUSY_SHUTDOWN_TIMEOUT) == 1
 
 
 def test_failure_at_any_stage_is_not_flaky(server):
@@ -618,7 +610,7 @@ def test_failure_at_any_stage_is_not_flaky(server):
 )
 def test_blocking_worker_is_not_flaky(server, monkeypatch, bug, worker):
     """Only the first run fails by itself, like a long attack that outlasts the worker."""
-    monkeypatch.setattr(runs, "LONG_GRACE", DEADLINE)
+    monkeypatch.setattr(time_limits, "LONG_GRACE", DEADLINE)
     first = iter([server("crash")])
     blocking = ["env", "BLOCKS=1", *server(bug, worker=worker, stop="default")]
 
@@ -634,8 +626,8 @@ def test_blocking_worker_is_not_flaky(server, monkeypatch, bug, worker):
 @pytest.mark.parametrize(("worker", "grace"), [("thread", 0.01), ("fork", math.inf), ("none", math.inf)])
 def test_correct_worker_passes_grace_period(server, worker, grace):
     """The grace period ends when no worker is left."""
-    check = server_runs.ServerCheck(server(worker=worker), ADDRESS, None, DEADLINE, False, True)
-    assert check.run(HOSTILE, runs.Run(DEADLINE, is_reported=False, grace=grace)) is None
+    check = against_hostile_client.ServerCheck(server(worker=worker), ADDRESS, None, DEADLINE, False, True)
+    assert check.run(HOSTILE, time_limits.Run(DEADLINE, is_reported=False, grace=grace)) is None
 
 
 def test_report_of_busy_server_is_complete(server, monkeypatch):
@@ -643,10 +635,10 @@ def test_report_of_busy_server_is_complete(server, monkeypatch):
     monkeypatch.delenv("ASAN_OPTIONS")
     monkeypatch.setattr(memory, "REPORT_TIMEOUT", DEADLINE)
     learned = memory.Memory(after_attack=memory.IdleWait(has_timed_out=True))
-    check = server_runs.ServerCheck(
+    check = against_hostile_client.ServerCheck(
         server("overflow", worker="prefork"), ADDRESS, None, DEADLINE, False, True
     )
-    failure = check.run(HOSTILE, runs.Run(DEADLINE, is_reported=True, memory=learned, grace=DEADLINE))
+    failure = check.run(HOSTILE, time_limits.Run(DEADLINE, is_reported=True, memory=learned, grace=DEADLINE))
     assert "SUMMARY" in failure.output
 
 
@@ -660,8 +652,8 @@ def test_next_case_waits_for_blocked_child(server, monkeypatch):
 
 def reduced(monkeypatch, command, steps, **options):
     """Return the shorter attack in the report, if hypothesis has no time to shrink."""
-    monkeypatch.setattr(runs, "SHRINK_LIMIT", 0)
-    monkeypatch.setattr(runs, "SLOW_SHRINK_LIMIT", 0)
+    monkeypatch.setattr(time_limits, "SHRINK_LIMIT", 0)
+    monkeypatch.setattr(time_limits, "SLOW_SHRINK_LIMIT", 0)
     monkeypatch.setattr(reduction, "REDUCTION_LIMIT", DEADLINE)
 
     @few
@@ -694,8 +686,10 @@ def test_leak_or_hang_is_reduced(server, monkeypatch, bug):
 @pytest.mark.slow
 def test_slow_request_is_not_a_hang(server):
     """With the short timeout, the slow request is enough."""
-    check = server_runs.ServerCheck(server("hang"), ADDRESS, None, DEADLINE, False, True)
+    check = against_hostile_client.ServerCheck(server("hang"), ADDRESS, None, DEADLINE, False, True)
     hang = "is running, but another client was not served (not answered)"
     steps = (CONNECT, TRIGGER, SLOW)
-    run = runs.Run(15, is_reported=True, timed_out=True)
-    assert TRIGGER in reduction.reduce_attack(check, steps, server_runs.Failure(hang, hang, ""), run)
+    run = time_limits.Run(15, is_reported=True, timed_out=True)
+    assert TRIGGER in reduction.reduce_attack(
+        check, steps, against_hostile_client.Failure(hang, hang, ""), run
+    )

@@ -30,7 +30,8 @@ from votequorum_ipc import (
     cluster_status,
     run_while_quorate,
 )
-from votequorum_ipc.fuzzing import applications, blocking_calls, check_application, virtual_loop
+from votequorum_ipc.fuzzing import applications, check_application
+from votequorum_ipc.fuzzing._check_application import blocking_calls, virtual_loop
 from votequorum_ipc.qdevice import run_qdevice
 from votequorum_ipc.strategies import Happening
 from votequorum_ipc.testing import DeviceConfig, configuration
@@ -425,7 +426,8 @@ def test_generator_can_sleep_after_run():
 NEVER_EXITS = """
 import gc, threading, trio
 from votequorum_ipc import cluster_status
-from votequorum_ipc.fuzzing import applications, check_application, virtual_loop
+from votequorum_ipc.fuzzing import applications, check_application
+from votequorum_ipc.fuzzing._check_application import virtual_loop
 from votequorum_ipc.testing import configuration
 
 applications._MAX_REAL_CLEANUP_TIME = 0.05

@@ -12,8 +12,9 @@ from hypothesis import strategies as st
 from tests.fuzzing.support import CONNECT, GETINFO, INFO
 from tests.support import both_transports
 from votequorum_ipc import TryAgain
-from votequorum_ipc.fuzzing import ProgramFailed, attack, attacker, check_client, check_server, runs, serving
-from votequorum_ipc.fuzzing.reduction import fewer_steps
+from votequorum_ipc.fuzzing import ProgramFailed, attack, attacker, check_client, check_server, serving
+from votequorum_ipc.fuzzing._check_server.reduction import fewer_steps
+from votequorum_ipc.fuzzing._shrinking import time_limits
 from votequorum_ipc.strategies import attacks, cases, fuzz_settings, server_scripts
 from votequorum_ipc.strategies.cases import (
     Act,
@@ -251,7 +252,7 @@ def test_server_that_rejects_everyone_fails(monkeypatch):
 
 
 def test_partly_shrunk_crash_shows_fewer_steps(c_server, monkeypatch):
-    monkeypatch.setattr(runs, "SHRINK_LIMIT", 0)
+    monkeypatch.setattr(time_limits, "SHRINK_LIMIT", 0)
 
     @settings(few, phases=[Phase.generate, Phase.shrink])
     @given(st.integers(0, 1))

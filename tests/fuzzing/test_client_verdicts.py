@@ -7,7 +7,7 @@ import pytest
 
 from harness.waiting import DEADLINE, eventually
 from votequorum_ipc.fuzzing import ProgramFailed, check_client, checks
-from votequorum_ipc.fuzzing.memory import process_memory
+from votequorum_ipc.fuzzing._programs.memory import process_memory
 from votequorum_ipc.strategies import ServerScript
 from votequorum_ipc.wire.setup import CONNECTION_REQUEST
 

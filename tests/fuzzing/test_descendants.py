@@ -7,8 +7,9 @@ import subprocess
 import pytest
 
 from harness.waiting import DEADLINE, eventually
-from votequorum_ipc.fuzzing import ProgramFailed, check_client, checks, descendants
-from votequorum_ipc.fuzzing.processes import process_state
+from votequorum_ipc.fuzzing import ProgramFailed, check_client, checks
+from votequorum_ipc.fuzzing._programs import descendants
+from votequorum_ipc.fuzzing._programs.processes import process_state
 from votequorum_ipc.strategies import ServerScript
 
 ADDRESS = f"@descendants-{os.getpid()}-{{service}}"

@@ -13,8 +13,9 @@ from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
 from fuzz import planted
-from votequorum_ipc.fuzzing import ProgramFailed, check_client, checks, pauses
-from votequorum_ipc.fuzzing.memory import process_memory
+from votequorum_ipc.fuzzing import ProgramFailed, check_client, checks
+from votequorum_ipc.fuzzing._check_client import pauses
+from votequorum_ipc.fuzzing._programs.memory import process_memory
 from votequorum_ipc.strategies import ServerScript, fuzz_settings
 from votequorum_ipc.strategies.cases import Fault
 

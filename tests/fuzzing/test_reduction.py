@@ -5,9 +5,9 @@ from unittest import mock
 
 import pytest
 
-from votequorum_ipc.fuzzing import reduction
-from votequorum_ipc.fuzzing.reduction import fewer_steps, reduce_attack
-from votequorum_ipc.fuzzing.runs import Run
+from votequorum_ipc.fuzzing._check_server import reduction
+from votequorum_ipc.fuzzing._check_server.reduction import fewer_steps, reduce_attack
+from votequorum_ipc.fuzzing._shrinking.time_limits import Run
 from votequorum_ipc.strategies.steps import Connect
 
 CRASH = SimpleNamespace(kind="crash")

@@ -11,7 +11,9 @@ from hypothesis import strategies as st
 
 from harness.waiting import DEADLINE
 from tests.fuzzing.support import INFO
-from votequorum_ipc.fuzzing import ProgramFailed, check_client, checks, runs, sanitizers, serving
+from votequorum_ipc.fuzzing import ProgramFailed, check_client, checks, serving
+from votequorum_ipc.fuzzing._programs import sanitizers
+from votequorum_ipc.fuzzing._shrinking import time_limits
 from votequorum_ipc.strategies import fuzz_settings
 from votequorum_ipc.strategies.cases import Frame, Reply, ServerScript
 
@@ -166,7 +168,7 @@ def test_report_of_orphan_is_awaited(monkeypatch):
 
 def test_blocking_orphan_is_not_flaky(monkeypatch):
     """Only in the first run does the client outlast its child."""
-    monkeypatch.setattr(runs, "LONG_GRACE", DEADLINE)
+    monkeypatch.setattr(time_limits, "LONG_GRACE", DEADLINE)
     endings = iter(["wait"])
 
     @settings(fuzz_settings, database=None)

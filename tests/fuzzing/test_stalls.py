@@ -7,7 +7,9 @@ import subprocess
 import types
 
 from votequorum_ipc import Timeout
-from votequorum_ipc.fuzzing import attacker, check_server, leaks, processes
+from votequorum_ipc.fuzzing import attacker, check_server
+from votequorum_ipc.fuzzing._check_server import leaks
+from votequorum_ipc.fuzzing._programs import processes
 from votequorum_ipc.strategies.cases import Connect
 
 

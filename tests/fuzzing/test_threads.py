@@ -20,8 +20,9 @@ import trio
 
 from harness.waiting import DEADLINE
 from votequorum_ipc import CsError, Quorum, blocking, cluster_status, run_while_quorate
-from votequorum_ipc.fuzzing import check_application, threads, virtual_loop, virtual_time
-from votequorum_ipc.fuzzing.memory import process_memory
+from votequorum_ipc.fuzzing import check_application
+from votequorum_ipc.fuzzing._check_application import threads, virtual_loop, virtual_time
+from votequorum_ipc.fuzzing._programs.memory import process_memory
 from votequorum_ipc.qdevice import Lease, run_qdevice
 from votequorum_ipc.strategies import Happening
 from votequorum_ipc.testing import DeviceConfig, configuration

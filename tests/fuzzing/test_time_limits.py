@@ -11,11 +11,12 @@ from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
 from fuzz import planted
-from votequorum_ipc.fuzzing import ProgramFailed, attack, check_server, runs
-from votequorum_ipc.fuzzing.engine import EngineCase, format_case
-from votequorum_ipc.fuzzing.failure import Failure
+from votequorum_ipc.fuzzing import ProgramFailed, attack, check_server
+from votequorum_ipc.fuzzing._check_server.against_hostile_client import ServerCheck
+from votequorum_ipc.fuzzing._programs.server_failure import Failure
+from votequorum_ipc.fuzzing._shrinking import time_limits
+from votequorum_ipc.fuzzing._shrinking.hypothesis_internals import EngineCase, format_case
 from votequorum_ipc.fuzzing.server import running_server
-from votequorum_ipc.fuzzing.server_runs import ServerCheck
 from votequorum_ipc.strategies import ServerScript, attacks, cases, fuzz_settings, server_scripts
 from votequorum_ipc.strategies.cases import Connect, Send
 from votequorum_ipc.strategies.combinators import independent, shrinkable_lists
@@ -64,7 +65,7 @@ class Program:
                 self.failures.append((self.now, run.timeout))
                 raise ProgramFailed("hung" if run.timed_out else "crashed")
 
-        runs.run_case(command, case, 15, check, is_short=is_short)
+        time_limits.run_case(command, case, 15, check, is_short=is_short)
 
     def seconds_since_failure(self):
         return self.now - self.failures[0][0]
@@ -73,7 +74,7 @@ class Program:
 @pytest.fixture
 def program(monkeypatch):
     program = Program()
-    monkeypatch.setattr(runs, "time", types.SimpleNamespace(monotonic=lambda: program.now))
+    monkeypatch.setattr(time_limits, "time", types.SimpleNamespace(monotonic=lambda: program.now))
     return program
 
 
@@ -104,7 +105,7 @@ def test_failure_is_reported_within_a_minute(program, kind, has_unique_command, 
     assert "case=[" in report_of(check)
     assert program.seconds_since_failure() < 60
     assert program.failures[0][1] == program.failures[-1][1] == 15
-    runs._report_unfinished()
+    time_limits._report_unfinished()
     assert capsys.readouterr() == ("", "")
 
 
@@ -127,7 +128,7 @@ def test_own_assertion_is_reported_within_a_minute(program):
 @pytest.mark.extended
 @pytest.mark.parametrize("limit", [0, 0.5, 1, 2, 3, 5, 8])
 def test_hang_is_reported_at_any_deadline(program, monkeypatch, limit):
-    monkeypatch.setattr(runs, "SLOW_SHRINK_LIMIT", limit)
+    monkeypatch.setattr(time_limits, "SLOW_SHRINK_LIMIT", limit)
 
     @shrinking
     @given(independent(shrinkable_lists(st.integers(0, 2000), 1, 5)))
@@ -171,17 +172,17 @@ def test_grace_period_follows_a_failure():
             if case > 10**6 or (case > 0 and run.grace):
                 raise ProgramFailed("crashed")
 
-        runs.run_case("program", case, 15, program)
+        time_limits.run_case("program", case, 15, program)
 
     assert "case=1," in report_of(check)
-    assert periods[-1] == runs.LONG_GRACE
+    assert periods[-1] == time_limits.LONG_GRACE
 
 
 def test_passing_test_has_no_grace_period():
     @settings(shrinking, max_examples=5)
     @given(st.integers())
     def check(case):
-        assert runs.run_case("program", case, 15, lambda run: run.grace) == 0
+        assert time_limits.run_case("program", case, 15, lambda run: run.grace) == 0
 
     check()
 
@@ -219,10 +220,11 @@ from hypothesis.internal.conjecture import engine
 # hypothesis keeps the references that it has imported.
 {removal}
 
-from votequorum_ipc.fuzzing import check_client, runs
+from votequorum_ipc.fuzzing import check_client
+from votequorum_ipc.fuzzing._shrinking import time_limits
 from votequorum_ipc.strategies import ServerScript, fuzz_settings
 
-runs.SHRINK_LIMIT = 0
+time_limits.SHRINK_LIMIT = 0
 
 @settings(fuzz_settings, database=None, derandomize=True)
 @given(st.integers(0, 3))
@@ -295,7 +297,7 @@ def test_first_cases_differ(strategy):
 
 INTERRUPTED = """
 from hypothesis import given, settings, strategies as st
-from votequorum_ipc.fuzzing.runs import run_case
+from votequorum_ipc.fuzzing._shrinking.time_limits import run_case
 
 failures = []
 
@@ -330,14 +332,14 @@ def test_waiting_leaves_time_to_shrink(program, is_short):
     @shrinking
     @given(st.integers(0, 1000))
     def check(number):
-        program.now += runs.SHRINK_LIMIT
-        runs.extend_deadlines(runs.SHRINK_LIMIT)
+        program.now += time_limits.SHRINK_LIMIT
+        time_limits.extend_deadlines(time_limits.SHRINK_LIMIT)
         program.run(number, crashes=number >= 17, is_short=is_short)
 
     assert "number=17," in report_of(check)
 
 
-@pytest.mark.parametrize(("length", "limit"), [(5, runs.EARLY_LIMIT), (6, runs.SHRINK_LIMIT)])
+@pytest.mark.parametrize(("length", "limit"), [(5, time_limits.EARLY_LIMIT), (6, time_limits.SHRINK_LIMIT)])
 def test_only_short_attack_is_reported_early(program, monkeypatch, length, limit):
     """The shrinker has plenty to try, but the attack stays the same."""
 
@@ -367,4 +369,4 @@ def test_progress_postpones_early_report(program):
         program.run("x" * (100 - len(program.failures)), crashes=True, seconds=1, is_short=True)
 
     report_of(check)
-    assert program.seconds_since_failure() > runs.SHRINK_LIMIT
+    assert program.seconds_since_failure() > time_limits.SHRINK_LIMIT

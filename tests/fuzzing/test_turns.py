@@ -15,10 +15,12 @@ from hypothesis import strategies as st
 
 from harness.waiting import DEADLINE
 from votequorum_ipc.addresses import locate
-from votequorum_ipc.fuzzing import check_client, check_server, hostile_server, server_turns, serving, turns
-from votequorum_ipc.fuzzing.memory import process_memory
-from votequorum_ipc.fuzzing.server_runs import ServerCheck
-from votequorum_ipc.fuzzing.turns import turn_at
+from votequorum_ipc.fuzzing import check_client, check_server, hostile_server, serving
+from votequorum_ipc.fuzzing._addresses import turns
+from votequorum_ipc.fuzzing._addresses.turns import turn_at
+from votequorum_ipc.fuzzing._check_server import reserved_services
+from votequorum_ipc.fuzzing._check_server.against_hostile_client import ServerCheck
+from votequorum_ipc.fuzzing._programs.memory import process_memory
 from votequorum_ipc.strategies import ServerScript
 from votequorum_ipc.strategies.cases import Connect
 from votequorum_ipc.wire import votequorum
@@ -33,7 +35,8 @@ PROBE = votequorum.GETINFO.encode(nodeid=0)
 OTHER_TEST = f"""
 import contextlib, os, socket, sys, time, types
 from votequorum_ipc.addresses import locate
-from votequorum_ipc.fuzzing import check_server, serving, turns
+from votequorum_ipc.fuzzing import check_server, serving
+from votequorum_ipc.fuzzing._addresses import turns
 from votequorum_ipc.strategies.cases import Connect
 
 def sleep(seconds):
@@ -387,12 +390,12 @@ def test_trial_exceeds_no_deadline(shop, monkeypatch):
         elapsed += 3600
         return True
 
-    monkeypatch.setattr(server_turns, "is_reserved", lambda name: name.endswith("cpg"))
-    monkeypatch.setattr(server_turns, "services_at", lambda _: ["cpg"])
+    monkeypatch.setattr(reserved_services, "is_reserved", lambda name: name.endswith("cpg"))
+    monkeypatch.setattr(reserved_services, "services_at", lambda _: ["cpg"])
     monkeypatch.setattr(process_memory, "passed_trials", set())
     monkeypatch.setattr(ServerCheck, "can_serve", can_serve)
     monkeypatch.setattr(
-        server_turns, "time", types.SimpleNamespace(monotonic=lambda: elapsed, sleep=lambda _: None)
+        reserved_services, "time", types.SimpleNamespace(monotonic=lambda: elapsed, sleep=lambda _: None)
     )
     monkeypatch.setattr(time, "perf_counter", lambda: perf_counter() + elapsed)
 

@@ -13,7 +13,7 @@ ADDRESS = f"@notice-{os.getpid()}-{{service}}"
 
 HOLDER = f"""
 import sys
-from votequorum_ipc.fuzzing import turns
+from votequorum_ipc.fuzzing._addresses import turns
 
 with turns.turn_at({ADDRESS!r}, ["cpg"]):
     print(flush=True)
@@ -22,7 +22,7 @@ with turns.turn_at({ADDRESS!r}, ["cpg"]):
 
 WAITER = f"""
 import fcntl, os, sys, termios, types
-from votequorum_ipc.fuzzing import turns
+from votequorum_ipc.fuzzing._addresses import turns
 
 seconds, place = sys.argv[1:]
 if place != "detached":

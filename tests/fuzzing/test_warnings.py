@@ -10,8 +10,9 @@ import pytest
 from hypothesis import Phase, given, settings
 
 from fuzz import planted
-from votequorum_ipc.fuzzing import ProgramFailed, check_client, processes
-from votequorum_ipc.fuzzing.engine import format_case
+from votequorum_ipc.fuzzing import ProgramFailed, check_client
+from votequorum_ipc.fuzzing._programs import processes
+from votequorum_ipc.fuzzing._shrinking.hypothesis_internals import format_case
 from votequorum_ipc.strategies import ServerScript, cases, fuzz_settings, server_scripts
 from votequorum_ipc.wire.setup import CONNECTION_REQUEST
 

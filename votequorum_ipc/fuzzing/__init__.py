@@ -11,6 +11,14 @@ start to finish. If you want to write your own check, use these building blocks:
 `check_application` runs a trio application on a simulated cluster, under one schedule of faults.
 
 Everything except `attack` and `serving` requires hypothesis, which the `fuzz` extra installs.
+
+The code is in these modules:
+
+- Testing a server: `checks` and `_check_server/`. They start it with `command`, and attack it with `attacker`
+  and `_hostile_client/`. `calling` has `answers`, and `recorded` has `conversations`.
+- Testing a client: `checks` and `_check_client/`. They run it against `server` and `_hostile_server/`.
+- Testing an application: `applications` and `_check_application/`.
+- Shared parts: `_programs/`, `_addresses/` and `_shrinking/`.
 """
 
 from __future__ import annotations

@@ -29,8 +29,8 @@ from ..cluster.totem import totem_settings
 from ..qdevice.run import _on_vote_error
 from ..strategies import Happening
 from ..testing import SimulatedCluster, simulated_cluster
-from .virtual_loop import VirtualLoop
-from .virtual_time import call_seeded, exclusive_turn
+from ._check_application.virtual_loop import VirtualLoop
+from ._check_application.virtual_time import call_seeded, exclusive_turn
 
 StateT = TypeVar("StateT")
 

@@ -22,9 +22,9 @@ from ..ipc.handshake import nothing_listens
 from ..strategies.services import Service, service_name
 from ..strategies.steps import Bell, Close, Connect, Handshake, Poke, PokeData, Post, Send, Step, Truncate
 from ..wire import SERVICES, FuzzHints, ServiceMessages, reply_error, service_messages
-from .handles import Handles
-from .raw import HANDSHAKE_TIMEOUT, RawConnection
-from .starting import Retries, is_deferral
+from ._hostile_client.raw_connection import HANDSHAKE_TIMEOUT, RawConnection
+from ._hostile_client.reused_values import Handles
+from ._programs.startup_retries import Retries, is_deferral
 
 SERVED: Final = "served"
 

@@ -19,11 +19,11 @@ from ..addresses import KNOWN_SERVICES, locate
 from ..strategies import ServerScript
 from ..strategies.services import Services, resolve_services
 from ..wire import ServiceMessages
-from .healthy import NoValidMessage, prepare_strategies
-from .scripted import IDLE_TIMEOUT as IDLE_TIMEOUT
-from .scripted import ScriptedServer as ScriptedServer
-from .scripted import Session
-from .turns import turn_at
+from ._addresses.turns import turn_at
+from ._hostile_server.connection import IDLE_TIMEOUT as IDLE_TIMEOUT
+from ._hostile_server.connection import ScriptedServer as ScriptedServer
+from ._hostile_server.connection import Session
+from ._hostile_server.healthy_values import NoValidMessage, prepare_strategies
 
 _server_numbers = itertools.count(1)
 

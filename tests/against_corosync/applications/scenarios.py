@@ -23,7 +23,7 @@ from harness.cluster import Cluster
 from harness.daemon import Daemon
 from harness.waiting import eventually
 from votequorum_ipc.cluster import ClusterConfig
-from votequorum_ipc.fuzzing.virtual_time import time_module_following
+from votequorum_ipc.fuzzing._check_application.virtual_time import time_module_following
 from votequorum_ipc.testing import simulated_cluster
 
 from .program import Program

@@ -32,9 +32,9 @@ from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
-from .._process.procfs import descendants_of, own_lineage, own_proc_pid
-from .._runtime.forking import call_in_child, close_in_child, delays_fork
-from ..addresses import KNOWN_SERVICES
+from ..._process.procfs import descendants_of, own_lineage, own_proc_pid
+from ..._runtime.forking import call_in_child, close_in_child, delays_fork
+from ...addresses import KNOWN_SERVICES
 from .wait_notice import NOTICE_DELAY, show_wait_notice
 
 _PREFIX: Final = "votequorum-ipc-turn-"
@@ -209,7 +209,7 @@ def _wait_for(lock: str, address: str) -> None:
 
     # `serving` must work without hypothesis.
     if sys.modules.get("hypothesis"):
-        from .runs import extend_deadlines
+        from .._shrinking.time_limits import extend_deadlines
 
         extend_deadlines(time.monotonic() - start)
 

@@ -9,9 +9,9 @@ import contextlib
 import os
 from typing import Final
 
-from .._util.printing import printable
-from .memory import process_memory
-from .processes import describe_process
+from ..._util.printing import printable
+from .._programs.memory import process_memory
+from .._programs.processes import describe_process
 
 NOTICE_DELAY: Final = 5.0
 """Seconds that a test waits before it shows the notice."""

@@ -11,7 +11,7 @@ from unittest import mock
 
 import trio
 
-from .._runtime import blocking_backend
+from ..._runtime import blocking_backend
 
 _MAX_SLEEP: Final = 10
 """For how many real seconds the event loop's thread may sleep at one instant of virtual time."""

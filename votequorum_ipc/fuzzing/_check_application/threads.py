@@ -27,7 +27,7 @@ from typing import Final, NamedTuple
 
 import trio
 
-from .memory import process_memory
+from .._programs.memory import process_memory
 
 POLL_INTERVAL: Final = 0.001
 """The delay between two looks at the threads, in real seconds."""

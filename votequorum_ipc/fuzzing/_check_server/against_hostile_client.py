@@ -21,17 +21,12 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from typing import IO, Final
 
-from .._process.procfs import listed_descendants
-from ..strategies.steps import HONEST_SIZE, Connect, Step
-from .attacker import SERVED
-from .command import STOP_TIMEOUT, Command, started_server
-from .descendants import find_workers, wait_for_workers
-from .failure import Failure, Stage
-from .leaks import find_leak, held_resources
-from .memory import Startup, process_memory
-from .processes import describe_exit, died_of_exception, environment_of, output_text, wait_for_exit
-from .runs import SHORT_GRACE, Run
-from .sanitizers import (
+from ..._process.procfs import listed_descendants
+from ...strategies.steps import HONEST_SIZE, Connect, Step
+from .._programs.descendants import find_workers, wait_for_workers
+from .._programs.memory import Startup, process_memory
+from .._programs.processes import describe_exit, died_of_exception, environment_of, output_text, wait_for_exit
+from .._programs.sanitizers import (
     LEAK_SANITIZER,
     THREAD_SANITIZER,
     THREAD_SANITIZER_STATUS,
@@ -42,7 +37,12 @@ from .sanitizers import (
     tolerated_sanitizers,
     valgrind_report,
 )
-from .sending import Sender, Timing
+from .._programs.server_failure import Failure, Stage
+from .._shrinking.time_limits import SHORT_GRACE, Run
+from ..attacker import SERVED
+from ..command import STOP_TIMEOUT, Command, started_server
+from .attack_timing import Sender, Timing
+from .leaks import find_leak, held_resources
 
 _EXIT_TIMEOUT: Final = 1.0
 """Seconds to wait for the exit status of a server that has stopped responding."""

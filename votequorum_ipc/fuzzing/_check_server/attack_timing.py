@@ -8,10 +8,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from ..strategies.steps import HONEST_SIZE, Connect, Step
-from .attacker import SERVED, Attacker, Verdict, attack_with, probe_once, wait_until_ready
-from .memory import Startup
-from .runs import Run
+from ...strategies.steps import HONEST_SIZE, Connect, Step
+from .._programs.memory import Startup
+from .._shrinking.time_limits import Run
+from ..attacker import SERVED, Attacker, Verdict, attack_with, probe_once, wait_until_ready
 
 _START_DELAY: Final = 0.05
 """Seconds to allow for a start that is so short that a probe can miss it."""

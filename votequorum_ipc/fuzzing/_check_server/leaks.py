@@ -11,8 +11,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from ..ring.files import SHM_DIRECTORY
-from .processes import Stopwatch, is_busy
+from ...ring.files import SHM_DIRECTORY
+from .._programs.processes import Stopwatch, is_busy
 
 _POLL_INTERVAL: Final = 0.001
 

@@ -9,10 +9,10 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from ..strategies.steps import Connect, Step
-from .failure import Failure
-from .runs import SHORT_GRACE, Run
-from .server_runs import ServerCheck
+from ...strategies.steps import Connect, Step
+from .._programs.server_failure import Failure
+from .._shrinking.time_limits import SHORT_GRACE, Run
+from .against_hostile_client import ServerCheck
 
 REDUCTION_LIMIT: Final = 15.0
 """Seconds after which we stop removing steps."""

@@ -13,13 +13,13 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from ..addresses import KNOWN_SERVICES
-from ..strategies.steps import Connect, Step
-from .command import services_at
-from .memory import process_memory
-from .runs import extend_deadlines
-from .server_runs import ServerCheck
-from .turns import is_reserved, possible_services, turn_at
+from ...addresses import KNOWN_SERVICES
+from ...strategies.steps import Connect, Step
+from .._addresses.turns import is_reserved, possible_services, turn_at
+from .._programs.memory import process_memory
+from .._shrinking.time_limits import extend_deadlines
+from ..command import services_at
+from .against_hostile_client import ServerCheck
 
 _STARTUP_TIME: Final = 1.0
 """Seconds that we allow a server for opening its other sockets after the first."""

@@ -17,15 +17,15 @@ import termios
 from pathlib import Path
 from typing import Any, Final
 
-from .._runtime.blocking_backend import run_blocking
-from ..errors import CsError
-from ..ipc.handshake import set_up
-from ..ring.buffer import Ring
-from ..ring.memory import WORD, open_memory
-from ..ring.sockets import datagram_socket
-from ..strategies.steps import WAYS
-from ..wire.parts import offset_of
-from ..wire.setup import CHUNK_COMMITTED, CONTROL_BLOCK, RING_HEADER, TRANSPORT_SHM
+from ..._runtime.blocking_backend import run_blocking
+from ...errors import CsError
+from ...ipc.handshake import set_up
+from ...ring.buffer import Ring
+from ...ring.memory import WORD, open_memory
+from ...ring.sockets import datagram_socket
+from ...strategies.steps import WAYS
+from ...wire.parts import offset_of
+from ...wire.setup import CHUNK_COMMITTED, CONTROL_BLOCK, RING_HEADER, TRANSPORT_SHM
 
 HANDSHAKE_TIMEOUT: Final = 0.5
 """The default handshake timeout, in seconds.

@@ -7,9 +7,9 @@ from typing import Any
 
 import construct as c
 
-from ..errors import MessageError
-from ..wire import ServiceMessages, identify
-from ..wire.fields import unnamed
+from ...errors import MessageError
+from ...wire import ServiceMessages, identify
+from ...wire.fields import unnamed
 
 
 class Handles:

@@ -11,22 +11,22 @@ import functools
 from collections.abc import Callable
 from typing import Final, cast
 
-from ..cluster import DeviceConfig, configuration
-from ..daemon.connection import ServerConnection
-from ..daemon.engine import Engine
-from ..daemon.network import SimulatedNetwork
-from ..daemon.node.keys import Key
-from ..daemon.node.local import LocalNode
-from ..daemon.services.base import NodeService
-from ..daemon.simulation import NODE_SERVICES
-from ..errors import CsError, Library
-from ..ring.sockets import Credentials
-from ..strategies import Happening
-from ..strategies.actions import Changes
-from ..types import TransportName, ValueType
-from ..wire import Kind, Layout, ServiceMessages, cmap, service_messages
+from ...cluster import DeviceConfig, configuration
+from ...daemon.connection import ServerConnection
+from ...daemon.engine import Engine
+from ...daemon.network import SimulatedNetwork
+from ...daemon.node.keys import Key
+from ...daemon.node.local import LocalNode
+from ...daemon.services.base import NodeService
+from ...daemon.simulation import NODE_SERVICES
+from ...errors import CsError, Library
+from ...ring.sockets import Credentials
+from ...strategies import Happening
+from ...strategies.actions import Changes
+from ...types import TransportName, ValueType
+from ...wire import Kind, Layout, ServiceMessages, cmap, service_messages
+from .generic_responses import Responder, zeros
 from .outgoing import Outgoing
-from .responders import Responder, zeros
 
 _NODEID: Final = 1
 

@@ -8,16 +8,16 @@ from typing import Any, Final
 
 import construct as c
 
-from ..errors import MessageError
-from ..strategies.actions import Changes
-from ..strategies.c_libraries import OPAQUE_FIELDS
-from ..strategies.services import is_built_in
-from ..strategies.values import is_registered, named_fields
-from ..wire import Kind, Layout, ServiceMessages, identify, message_id
-from ..wire.fields import accepts
-from ..wire.layout import CS_OK, RESPONSE_HEADER
-from ..wire.setup import REFUSAL
-from .healthy import NoValidMessage, healthy_fields
+from ...errors import MessageError
+from ...strategies.actions import Changes
+from ...strategies.c_libraries import OPAQUE_FIELDS
+from ...strategies.services import is_built_in
+from ...strategies.values import is_registered, named_fields
+from ...wire import Kind, Layout, ServiceMessages, identify, message_id
+from ...wire.fields import accepts
+from ...wire.layout import CS_OK, RESPONSE_HEADER
+from ...wire.setup import REFUSAL
+from .healthy_values import NoValidMessage, healthy_fields
 from .outgoing import Outgoing, encode
 
 BARE_RESPONSE: Final = REFUSAL.encode(error=CS_OK)

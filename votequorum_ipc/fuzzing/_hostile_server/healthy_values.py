@@ -17,11 +17,11 @@ from hypothesis import Phase, Verbosity, find, settings
 from hypothesis import strategies as st
 from hypothesis.errors import NoSuchExample, Unsatisfiable
 
-from ..errors import CsError
-from ..strategies.constructs import CACHE_SIZE
-from ..strategies.plausible import NoPlausibleValue, plausible_fields, plausible_value
-from ..strategies.values import fields_of, is_registered, named_fields
-from ..wire import Kind, Layout, ServiceMessages
+from ...errors import CsError
+from ...strategies.constructs import CACHE_SIZE
+from ...strategies.plausible import NoPlausibleValue, plausible_fields, plausible_value
+from ...strategies.values import fields_of, is_registered, named_fields
+from ...wire import Kind, Layout, ServiceMessages
 
 _SEARCH: Final = settings(max_examples=200, phases=[Phase.generate], database=None, verbosity=Verbosity.quiet)
 

@@ -7,15 +7,15 @@ import sys
 from dataclasses import dataclass, replace
 from typing import Any
 
-from ..errors import CsError, MessageError
-from ..strategies import Frame
-from ..strategies.actions import Changes
-from ..strategies.messages import mutated
-from ..strategies.mutations import mutation_sites
-from ..strategies.values import with_matching_counts
-from ..wire import Layout, ServiceMessages, reply_error
-from ..wire.header import ID_AND_SIZE
-from ..wire.parts import offset_of
+from ...errors import CsError, MessageError
+from ...strategies import Frame
+from ...strategies.actions import Changes
+from ...strategies.messages import mutated
+from ...strategies.mutations import mutation_sites
+from ...strategies.values import with_matching_counts
+from ...wire import Layout, ServiceMessages, reply_error
+from ...wire.header import ID_AND_SIZE
+from ...wire.parts import offset_of
 
 
 @dataclass(frozen=True)

@@ -17,8 +17,8 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import IO, Final
 
-from .._process.procfs import descendants_of, has_own_proc, listed_descendants
-from .._process.tree import send_signal
+from ..._process.procfs import descendants_of, has_own_proc, listed_descendants
+from ..._process.tree import send_signal
 from .processes import Stopwatch, is_busy, process_state
 
 _MIN_DELAY: Final = 0.0001

@@ -13,8 +13,8 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from .descendants import wait_until_idle
-from .failure import Failure
 from .sanitizers import REPORT_TIMEOUT
+from .server_failure import Failure
 
 
 @dataclass

@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 from typing import IO, Final
 
-from .._util.printing import printable
+from ..._util.printing import printable
 
 _HEAD_LINES: Final = 6
 _TAIL_LINES: Final = 8

@@ -11,8 +11,8 @@ import errno
 import time
 from typing import Final
 
-from ..errors import CsErrorCode, MessageError
-from ..wire import reply_error
+from ...errors import CsErrorCode, MessageError
+from ...wire import reply_error
 from .processes import Stopwatch
 
 _MIN_DELAY: Final = 0.002

@@ -24,8 +24,8 @@ from typing import Any, Final, TypeVar
 
 from hypothesis import reject
 
-from .engine import EngineCase, current_case, extend_case_deadline, format_case
-from .memory import Memory
+from .._programs.memory import Memory
+from .hypothesis_internals import EngineCase, current_case, extend_case_deadline, format_case
 
 T = TypeVar("T")
 

@@ -1,0 +1,6 @@
+"""The virtual time in which `check_application` runs an application.
+
+- `virtual_loop` is the event loop, and `virtual_time` makes its clocks and random numbers reproducible.
+- `threads` decides whether the clock must wait for another thread.
+- `blocking_calls` interrupts a call that would stop the loop forever.
+"""

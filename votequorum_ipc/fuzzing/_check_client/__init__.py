@@ -1,0 +1,5 @@
+"""The parts of `check_client`, which tests a client with the server in `_hostile_server/`.
+
+- `against_hostile_server` runs the client, and `verdict` examines its exit status and output.
+- `pauses` decides how long the server waits for a silent client.
+"""

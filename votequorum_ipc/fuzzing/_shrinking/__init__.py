@@ -1,0 +1,5 @@
+"""Keeps hypothesis's shrinking fast, although each case runs a program.
+
+- `time_limits` gives each run its timeout, and stops the shrinking at a deadline.
+- `hypothesis_internals` wraps the private interfaces that this needs.
+"""
