@@ -20,9 +20,11 @@ from harness.installation import program
 from harness.waiting import DEADLINE
 from tests.fuzzing.support import CONNECT, GETINFO
 from votequorum_ipc.fuzzing import ProgramFailed, answers, attack, calling, check_server, serving
-from votequorum_ipc.fuzzing._check_server import against_hostile_client, leaks, reduction
+from votequorum_ipc.fuzzing._check_server import against_hostile_client, leaks, reduction, verdict
+from votequorum_ipc.fuzzing._check_server.against_hostile_client import ServerCheck
 from votequorum_ipc.fuzzing._programs import memory, startup_retries
 from votequorum_ipc.fuzzing._programs.memory import process_memory
+from votequorum_ipc.fuzzing._programs.server_failure import Failure
 from votequorum_ipc.fuzzing._shrinking import time_limits
 from votequorum_ipc.strategies import cases, fuzz_settings
 from votequorum_ipc.strategies.cases import Send
@@ -71,11 +73,10 @@ def server(build, monkeypatch):
     """A function that returns the command of own/workers.c."""
     monkeypatch.setenv("ASAN_OPTIONS", "symbolize=0")  # Symbolizing takes most of the time.
     monkeypatch.setenv("TSAN_OPTIONS", "symbolize=0")
-    monkeypatch.setattr(against_hostile_client, "_IDLE_TIMEOUT", DEADLINE)
-    monkeypatch.setattr(against_hostile_client, "STOP_TIMEOUT", DEADLINE)
-    monkeypatch.setattr(
-        time_limits, "LONG_GRACE", time_limits.SHORT_GRACE
-    )  # A failed shutdown waits for all of it.
+    monkeypatch.setattr(verdict, "_IDLE_TIMEOUT", DEADLINE)
+    monkeypatch.setattr(verdict, "STOP_TIMEOUT", DEADLINE)
+    # A failed shutdown waits for all of it.
+    monkeypatch.setattr(time_limits, "LONG_GRACE", time_limits.SHORT_GRACE)
 
     def command(bug="none", *, worker="thread", stop="0", sanitizer=ASAN):
         if build(sanitizer) is None:
@@ -310,14 +311,14 @@ def test_server_that_is_never_ready_fails(server, variable):
 
 
 def test_refusal_caused_by_attack_fails(server, monkeypatch):
-    monkeypatch.setattr(against_hostile_client, "_EXIT_TIMEOUT", 0)
+    monkeypatch.setattr(verdict, "_EXIT_TIMEOUT", 0)
     assert "was not served (refused" in report_of(server("one-client"))
 
 
 @pytest.mark.parametrize("bug", ["beside-attacker", "after-attacker"])
 def test_refusal_at_either_probe_fails(server, monkeypatch, bug):
     """The server only refuses clients while the attacker is connected, or only once it has left."""
-    monkeypatch.setattr(against_hostile_client, "_EXIT_TIMEOUT", 0)
+    monkeypatch.setattr(verdict, "_EXIT_TIMEOUT", 0)
     check_server(server(bug), ADDRESS, HARMLESS)
     assert "was not served (refused" in report_of(server(bug))
 
@@ -374,7 +375,7 @@ def test_exit_after_last_probe_fails(tmp_path, ending, grace, expected):
     with subprocess.Popen(command) as process, (tmp_path / "output").open("w+b") as output:
         process.wait()
         run = time_limits.Run(DEADLINE, is_reported=True, grace=grace)
-        assert against_hostile_client._Server(command, process, output, run).inspect().description == expected
+        assert verdict.ServerInspector(command, process, output, run).inspect().description == expected
 
 
 def test_busy_custom_probe_delays_one_case(server, monkeypatch):
@@ -523,7 +524,7 @@ trio.run(main)
 @pytest.mark.extended
 @pytest.mark.slow
 def test_exception_at_shutdown_fails(monkeypatch):
-    monkeypatch.setattr(against_hostile_client, "STOP_TIMEOUT", DEADLINE)
+    monkeypatch.setattr(verdict, "STOP_TIMEOUT", DEADLINE)
     report = report_of([sys.executable, "-c", PYTHON_SERVER], probe=GETINFO.data, timeout=DEADLINE)
     assert "uncaught exception at shutdown" in report
     assert "ZeroDivisionError" in report
@@ -561,8 +562,8 @@ def test_spinning_server_delays_one_case(server, monkeypatch):
 
 def test_report_after_busy_shutdown_fails(server, monkeypatch):
     """LeakSanitizer computes for a long time before it prints anything."""
-    monkeypatch.setattr(against_hostile_client, "STOP_TIMEOUT", 0)
-    monkeypatch.setattr(against_hostile_client, "_IDLE_TIMEOUT", 0)
+    monkeypatch.setattr(verdict, "STOP_TIMEOUT", 0)
+    monkeypatch.setattr(verdict, "_IDLE_TIMEOUT", 0)
     command = ["env", "SLOW_STOP=1", *server("double-free", worker="none")]
     check_server(command, ADDRESS, HARMLESS)
     assert "attempting double-free" in report_of(command)
@@ -577,7 +578,7 @@ def test_spinning_shutdown_delays_one_case(server, monkeypatch):
         return wait_until_idle(pids, 0.01)
 
     monkeypatch.setattr(memory, "wait_until_idle", wait_briefly)
-    monkeypatch.setattr(against_hostile_client, "STOP_TIMEOUT", 0)
+    monkeypatch.setattr(verdict, "STOP_TIMEOUT", 0)
     monkeypatch.setattr(process_memory, "spinning_shutdowns", set())
 
     @few
@@ -587,7 +588,7 @@ def test_spinning_shutdown_delays_one_case(server, monkeypatch):
         check_server(server(worker="none", stop="spin"), ADDRESS, HARMLESS)
 
     check()
-    assert timeouts.count(against_hostile_client._BUSY_SHUTDOWN_TIMEOUT) == 1
+    assert timeouts.count(verdict._BUSY_SHUTDOWN_TIMEOUT) == 1
 
 
 def test_failure_at_any_stage_is_not_flaky(server):
@@ -626,7 +627,7 @@ def test_blocking_worker_is_not_flaky(server, monkeypatch, bug, worker):
 @pytest.mark.parametrize(("worker", "grace"), [("thread", 0.01), ("fork", math.inf), ("none", math.inf)])
 def test_correct_worker_passes_grace_period(server, worker, grace):
     """The grace period ends when no worker is left."""
-    check = against_hostile_client.ServerCheck(server(worker=worker), ADDRESS, None, DEADLINE, False, True)
+    check = ServerCheck(server(worker=worker), ADDRESS, None, DEADLINE, False, True)
     assert check.run(HOSTILE, time_limits.Run(DEADLINE, is_reported=False, grace=grace)) is None
 
 
@@ -635,9 +636,7 @@ def test_report_of_busy_server_is_complete(server, monkeypatch):
     monkeypatch.delenv("ASAN_OPTIONS")
     monkeypatch.setattr(memory, "REPORT_TIMEOUT", DEADLINE)
     learned = memory.Memory(after_attack=memory.IdleWait(has_timed_out=True))
-    check = against_hostile_client.ServerCheck(
-        server("overflow", worker="prefork"), ADDRESS, None, DEADLINE, False, True
-    )
+    check = ServerCheck(server("overflow", worker="prefork"), ADDRESS, None, DEADLINE, False, True)
     failure = check.run(HOSTILE, time_limits.Run(DEADLINE, is_reported=True, memory=learned, grace=DEADLINE))
     assert "SUMMARY" in failure.output
 
@@ -686,10 +685,8 @@ def test_leak_or_hang_is_reduced(server, monkeypatch, bug):
 @pytest.mark.slow
 def test_slow_request_is_not_a_hang(server):
     """With the short timeout, the slow request is enough."""
-    check = against_hostile_client.ServerCheck(server("hang"), ADDRESS, None, DEADLINE, False, True)
+    check = ServerCheck(server("hang"), ADDRESS, None, DEADLINE, False, True)
     hang = "is running, but another client was not served (not answered)"
     steps = (CONNECT, TRIGGER, SLOW)
     run = time_limits.Run(15, is_reported=True, timed_out=True)
-    assert TRIGGER in reduction.reduce_attack(
-        check, steps, against_hostile_client.Failure(hang, hang, ""), run
-    )
+    assert TRIGGER in reduction.reduce_attack(check, steps, Failure(hang, hang, ""), run)

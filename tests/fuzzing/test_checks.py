@@ -13,7 +13,6 @@ from tests.fuzzing.support import CONNECT, GETINFO, INFO
 from tests.support import both_transports
 from votequorum_ipc import TryAgain
 from votequorum_ipc.fuzzing import ProgramFailed, attack, attacker, check_client, check_server, serving
-from votequorum_ipc.fuzzing._check_server.reduction import fewer_steps
 from votequorum_ipc.fuzzing._shrinking import time_limits
 from votequorum_ipc.strategies import attacks, cases, fuzz_settings, server_scripts
 from votequorum_ipc.strategies.cases import (
@@ -264,9 +263,3 @@ def test_partly_shrunk_crash_shows_fewer_steps(c_server, monkeypatch):
         check()
     [note] = [note for note in failure.value.__notes__ if note.startswith("Shrinking ran out of time")]
     assert eval(note.partition("\n")[2], vars(cases)) == (CONNECT, UNKNOWN_NODE)
-
-
-def test_reduction_keeps_requests_with_their_service():
-    cmap = Connect(0, "cmap")
-    steps = (CONNECT, GETINFO, cmap, GETINFO, UNKNOWN_NODE, GETINFO)
-    assert fewer_steps(steps, lambda candidate: UNKNOWN_NODE in candidate) == (CONNECT, cmap, UNKNOWN_NODE)

@@ -6,7 +6,8 @@ import sys
 import pytest
 
 from harness.waiting import DEADLINE, eventually
-from votequorum_ipc.fuzzing import ProgramFailed, check_client, checks
+from votequorum_ipc.fuzzing import ProgramFailed, check_client
+from votequorum_ipc.fuzzing._check_client import against_hostile_server
 from votequorum_ipc.fuzzing._programs.memory import process_memory
 from votequorum_ipc.strategies import ServerScript
 from votequorum_ipc.wire.setup import CONNECTION_REQUEST
@@ -57,14 +58,14 @@ while sock.recv(65536):
 def waiting_client(unused_address, tmp_path, monkeypatch):
     """The command of a client that waits until it is disconnected. Its timeout expires once it waits."""
     marker = tmp_path / "connected"
-    wait_for_exit = checks.wait_for_exit
+    wait_for_exit = against_hostile_server.wait_for_exit
 
     def expire_once(process, timeout):
         eventually(marker.exists)
-        monkeypatch.setattr(checks, "wait_for_exit", wait_for_exit)
+        monkeypatch.setattr(against_hostile_server, "wait_for_exit", wait_for_exit)
 
-    monkeypatch.setattr(checks, "wait_for_exit", expire_once)
-    monkeypatch.setattr(checks, "IDLE_TIMEOUT", 0)
+    monkeypatch.setattr(against_hostile_server, "wait_for_exit", expire_once)
+    monkeypatch.setattr(against_hostile_server, "IDLE_TIMEOUT", 0)
     monkeypatch.setattr(process_memory, "healthy_runs", {})
     handshake = CONNECTION_REQUEST.encode(max_msg_size=8192).hex()
     return [sys.executable, "-IS", "-c", WAITS_FOR_DISCONNECT, unused_address, handshake, marker]

@@ -13,8 +13,8 @@ from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
 from fuzz import planted
-from votequorum_ipc.fuzzing import ProgramFailed, check_client, checks
-from votequorum_ipc.fuzzing._check_client import pauses
+from votequorum_ipc.fuzzing import ProgramFailed, check_client
+from votequorum_ipc.fuzzing._check_client import against_hostile_server, pauses
 from votequorum_ipc.fuzzing._programs.memory import process_memory
 from votequorum_ipc.strategies import ServerScript, fuzz_settings
 from votequorum_ipc.strategies.cases import Fault
@@ -89,7 +89,7 @@ def test_healthy_run_ends_an_event_loop(client, mode):
 @pytest.mark.extended
 @pytest.mark.slow
 def test_event_loop_ends_without_a_timeout(client, monkeypatch):
-    monkeypatch.setattr(checks, "_CLIENT_TIMEOUT", 3)
+    monkeypatch.setattr(against_hostile_server, "CLIENT_TIMEOUT", 3)
     assert check_client([client, "events"], HEALTHY, timeout=math.inf).returncode == 0
 
 

@@ -11,7 +11,8 @@ from hypothesis import strategies as st
 
 from harness.waiting import DEADLINE
 from tests.fuzzing.support import INFO
-from votequorum_ipc.fuzzing import ProgramFailed, check_client, checks, serving
+from votequorum_ipc.fuzzing import ProgramFailed, check_client, serving
+from votequorum_ipc.fuzzing._check_client import verdict
 from votequorum_ipc.fuzzing._programs import sanitizers
 from votequorum_ipc.fuzzing._shrinking import time_limits
 from votequorum_ipc.strategies import fuzz_settings
@@ -158,7 +159,7 @@ def test_wrapper_does_not_hide_a_report(c_client, host, shell):
 
 def test_report_of_orphan_is_awaited(monkeypatch):
     """The child is still computing when its parent exits."""
-    monkeypatch.setattr(checks, "_CHILDREN_TIMEOUT", DEADLINE)
+    monkeypatch.setattr(verdict, "_CHILDREN_TIMEOUT", DEADLINE)
     child = f"i=0; while [ $i -lt 100000 ]; do i=$((i + 1)); done; echo {shlex.quote(ASAN)}"
     with pytest.raises(ProgramFailed, match="AddressSanitizer"):
         check_client(

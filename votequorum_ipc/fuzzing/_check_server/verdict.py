@@ -1,0 +1,137 @@
+"""Decide from a server's process and output whether it has failed in one run."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import subprocess
+from dataclasses import replace
+from typing import IO, Final
+
+from ..._process.procfs import listed_descendants
+from .._programs.descendants import find_workers, wait_for_workers
+from .._programs.memory import process_memory
+from .._programs.processes import describe_exit, died_of_exception, environment_of, output_text, wait_for_exit
+from .._programs.sanitizers import (
+    THREAD_SANITIZER,
+    THREAD_SANITIZER_STATUS,
+    Report,
+    excerpt_with_report,
+    sanitizer_report,
+    tolerated_sanitizers,
+    valgrind_report,
+)
+from .._programs.server_failure import Failure, Stage
+from .._shrinking.time_limits import Run
+from ..command import STOP_TIMEOUT, Command
+
+_EXIT_TIMEOUT: Final = 1.0
+"""Seconds to wait for the exit status of a server that has stopped responding."""
+
+_IDLE_TIMEOUT: Final = 2.0
+"""Seconds to wait for a server's threads and children to finish their work, which may be a report."""
+
+_BUSY_SHUTDOWN_TIMEOUT: Final = 20.0
+"""Replaces `_IDLE_TIMEOUT` after SIGTERM. LeakSanitizer prints nothing until it has symbolized its stacks."""
+
+_TERMINATED: Final = (-signal.SIGTERM, 128 + signal.SIGTERM)
+"""The exit statuses of a server that SIGTERM has ended. The second follows the shell's convention."""
+
+
+class ServerInspector:
+    """Examines a server's process and output after an attack."""
+
+    def __init__(
+        self, command: Command, process: subprocess.Popen[bytes], output: IO[bytes], run: Run
+    ) -> None:
+        self._command = repr(command)
+        self._process = process
+        self._output = output
+        self._run = run
+        # A wrapper may have changed the environment.
+        self._tolerated = tolerated_sanitizers(command, os.environ | environment_of(process.pid))
+
+    def failure(self, description: str, *, kind: str | None = None) -> Failure:
+        """Describe a failure that isn't known from a report. There may be a report too."""
+        report = self._report()
+        excerpt = excerpt_with_report(self._output, report)
+        if report is None:
+            return Failure(description, kind or description, excerpt)
+        # Timing decides whether we notice a crash or its report first, so both must be of the same kind.
+        return Failure(description, report.tool, excerpt)
+
+    def diagnose(self, verdict: str) -> Failure:
+        """Find out why the server didn't serve the well-behaved client."""
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            self._process.wait(min(_EXIT_TIMEOUT, self._run.timeout))
+        if self._process.returncode is not None:
+            return self.failure(describe_exit(self._process.returncode))
+        self._run.timed_out = True
+        if not self._run.is_reported:
+            self._process.kill()  # Don't wait for a hung server to handle SIGTERM.
+        return self.failure(f"is running, but another client was not served ({verdict})")
+
+    def inspect(self) -> Failure | None:
+        """Look for a failure in a server that has served the well-behaved client."""
+        wait_for_workers(find_workers(self._process.pid), self._report, self._run.grace)
+        self._run.memory.after_attack.wait([self._process.pid], _IDLE_TIMEOUT, self._needs_report)
+        status = self._process.poll()
+        # An error exit within the grace period would have interrupted a longer attack.
+        if status and status not in _TERMINATED and (status < 0 or self._run.grace):
+            return self.failure(describe_exit(status))
+        if report := self._report():
+            return _reported(report)
+        return None
+
+    def stop(self) -> Failure | None:
+        """Stop the server, and look for a failure in its shutdown."""
+        # Its children can't be found once it has exited.
+        children = listed_descendants(self._process.pid)
+        self._process.terminate()
+        wait_for_exit(self._process, STOP_TIMEOUT)
+        wait_for_workers(children, self._report, self._run.grace)
+        self._wait_for_shutdown([self._process.pid, *children])
+        status = self._process.poll()
+        self._process.kill()
+        failure = self._shutdown_failure(status)
+        if failure is None:
+            return None
+        return replace(failure, description=f"{failure.description} at shutdown", stage=Stage.SHUTDOWN)
+
+    def _wait_for_shutdown(self, pids: list[int]) -> None:
+        spinning = process_memory.spinning_shutdowns
+        timeout = _IDLE_TIMEOUT if self._command in spinning else _BUSY_SHUTDOWN_TIMEOUT
+        idle = self._run.memory.after_sigterm
+        is_skipped = idle.has_timed_out
+        idle.wait(pids, timeout, self._needs_report)
+        if idle.has_timed_out and not is_skipped:
+            spinning.add(self._command)
+
+    def _shutdown_failure(self, status: int | None) -> Failure | None:
+        if report := self._report():
+            return _reported(report)
+        if status is None or status == 0 or status in _TERMINATED:
+            return None
+        if status < 0:
+            return self.failure(describe_exit(status))
+        if report := valgrind_report(self._output):
+            return _reported(report)
+        if status == 1:
+            # As for a client, this status alone means a handled error.
+            if died_of_exception(status, output_text(self._output)):
+                return self.failure("died of an uncaught exception")
+            return None
+        if status == THREAD_SANITIZER_STATUS and THREAD_SANITIZER in self._tolerated:
+            return None
+        return replace(self.failure(describe_exit(status)), is_only_status=True)
+
+    def _report(self) -> Report | None:
+        return sanitizer_report(self._output, self._tolerated)
+
+    def _needs_report(self) -> bool:
+        return self._run.is_reported and self._report() is not None
+
+
+def _reported(report: Report) -> Failure:
+    return Failure(report.description, report.tool, report.text)
