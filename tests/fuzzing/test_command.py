@@ -90,3 +90,14 @@ def test_only_own_blackbox_is_removed(tmp_path, monkeypatch) -> None:
         other = tmp_path / f"qb-my-server-1{process.pid}-blackbox-data"
         other.touch()
     assert list(tmp_path.iterdir()) == [other]
+
+
+def test_interrupted_stop_removes_blackbox(tmp_path, monkeypatch) -> None:
+    def interrupt(process, timeout):
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(command, "SHM_DIRECTORY", tmp_path)
+    monkeypatch.setattr(command, "wait_for_exit", interrupt)
+    with pytest.raises(KeyboardInterrupt), serving(program(""), f"@{NAME}") as process:
+        (tmp_path / f"qb-server-{process.pid}-blackbox-data").touch()
+    assert list(tmp_path.iterdir()) == []
