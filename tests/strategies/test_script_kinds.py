@@ -264,6 +264,20 @@ def test_intact_scripts_have_unknown_events():
     assert not missing_kinds(server_scripts("shm", services="quorum", damage=False), kinds, parts=actions)
 
 
+@pytest.mark.slow
+def test_votequorum_is_flooded_by_faults():
+    """The events of `Act.FLOOD` lack the client's context."""
+
+    def checked_faults(script):
+        assert Act.FLOOD not in script.actions
+        return script.faults
+
+    names = ["status response", "expectedvotes_notification event"]
+    scripts = server_scripts("shm", services="votequorum", messages=names, damage=False)
+    kinds = {"flood": shaped(Fault, effect=shaped(Emit, count=lambda count: count > 129))}
+    assert not missing_kinds(scripts, kinds, parts=checked_faults)
+
+
 def test_context_is_never_changed():
     """It may be a pointer of the client's."""
     names = ["status response", "expectedvotes_notification event"]

@@ -83,6 +83,9 @@ A key can also be a pair such as `(Lie.COUNT, "node_list_entries")`, which makes
 same way as `AlmostValid`.
 """
 
+FLOOD_SIZE = 400
+"""The number of events in a flood."""
+
 CONNECTION = "connection response"
 """The value of `Fault.message` that stands for the handshake."""
 

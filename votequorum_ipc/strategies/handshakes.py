@@ -33,7 +33,7 @@ from .actions import Say as Say
 from .actions import SendEvent as SendEvent
 from .c_libraries import trusts_lengths, with_unknown_id
 from .combinators import as_tuples, independent, named, weighted
-from .faults import fault_lists
+from .faults import fault_lists, initial_events
 from .messages import AlmostValid, Frame, arbitrary, frames_among, frames_of, layouts, with_mutation
 from .mutations import Lie
 from .printing import Printed
@@ -162,15 +162,20 @@ def server_scripts(
         if recorded:
             return independent(healthy)
         errors = st.sampled_from([-errno.EACCES, -errno.EAGAIN, -errno.ENOMEM])
+        declared_events = [pair for pair in events if not is_built_in(pair[0])]
+        # An action knows neither the connection's service nor the client's context, so a C callback would get
+        # an arbitrary count and pointer. Faults send these events instead.
+        quorum_events = [pair for pair in events if is_built_in(pair[0]) and not trusts_lengths(pair[0])]
+        event_faults = initial_events(quorum_events, max_items)
         actions = _intact_actions(
-            [pair for pair in responses if not trusts_lengths(pair[0])],
-            [pair for pair in events if not trusts_lengths(pair[0])],
-            max_items,
+            _frames([pair for pair in responses if not trusts_lengths(pair[0])], max_items),
+            _frames(declared_events, max_items),
+            _frames(quorum_events, max_items),
         )
         action_lists = as_tuples(st.lists(actions, min_size=1, max_size=_MAX_ACTIONS))
         mixed = weighted(
             (30, healthy),
-            (9, scripts(actions=action_lists, healthy=st.just(True))),
+            (9, scripts(actions=action_lists, healthy=st.just(True), faults=event_faults)),
             (1, scripts(response=_refusals(errors))),
         )
         return independent(mixed)
@@ -219,31 +224,27 @@ def _frames(pairs: list[tuple[ServiceMessages, Layout]], max_items: int) -> st.S
 
 
 def _intact_actions(
-    responses: list[tuple[ServiceMessages, Layout]],
-    events: list[tuple[ServiceMessages, Layout]],
-    max_items: int,
+    responses: st.SearchStrategy[Frame] | None,
+    declared_events: st.SearchStrategy[Frame] | None,
+    quorum_events: st.SearchStrategy[Frame] | None,
 ) -> st.SearchStrategy[Action]:
+    flood_weight = 1 if quorum_events is None else 0  # Its events lack the client's context.
     # With these actions, every response still matches its request. We use ANSWER_LAST instead of CLOSE,
     # because it is faster. A libqb client sees the same error either way, but it takes two seconds to notice
     # CLOSE.
     acts = weighted(
         (4, st.just(Act.ANSWER)),
         (12, st.just(Act.ANSWER_LAST)),
-        (1, st.just(Act.FLOOD)),
+        (flood_weight, st.just(Act.FLOOD)),
         (1, st.just(Act.FLOW_CONTROL)),
     )
     choices: list[tuple[int, st.SearchStrategy[Action]]] = [(1, acts)]
-    if responses:
-        frames = frames_among(responses, max_items)
-        choices.append((2, st.builds(Reply, _valid_or_mutated("response", frames))))
-    if declared := [pair for pair in events if not is_built_in(pair[0])]:
-        frames = frames_among(declared, max_items)
-        choices.append((2, st.builds(SendEvent, _valid_or_mutated("event", frames))))
-    if built_in := [pair for pair in events if is_built_in(pair[0])]:
-        # An action knows neither the connection's service nor the client's context, so a callback would get
-        # an arbitrary count and pointer. Faults send the known events instead.
-        frames = frames_among(built_in, max_items)
-        choices.append((1, st.builds(SendEvent, with_unknown_id(frames))))
+    if responses is not None:
+        choices.append((2, st.builds(Reply, _valid_or_mutated("response", responses))))
+    if declared_events is not None:
+        choices.append((2, st.builds(SendEvent, _valid_or_mutated("event", declared_events))))
+    if quorum_events is not None:
+        choices.append((1, st.builds(SendEvent, with_unknown_id(quorum_events))))
     return weighted(*choices)
 
 

@@ -29,6 +29,13 @@ static void on_votes(votequorum_handle_t handle, uint64_t context, uint32_t quor
             *members += 1;
 }
 
+static void on_expected(votequorum_handle_t handle, uint64_t context, uint32_t expected_votes)
+{
+    unsigned *members = (unsigned *)(uintptr_t)context;
+
+    printf("%u members, %u expected votes\n", *members, expected_votes);
+}
+
 static void on_ring(votequorum_handle_t handle, uint64_t context, votequorum_ring_id_t ring_id,
                     uint32_t count, uint32_t nodeids[])
 {
@@ -45,6 +52,7 @@ int main(void)
 {
     votequorum_callbacks_t votequorum_callbacks = {
         .votequorum_quorum_notify_fn = on_votes,
+        .votequorum_expectedvotes_notify_fn = on_expected,
         .votequorum_nodelist_notify_fn = on_ring,
     };
     quorum_callbacks_t quorum_callbacks = {.quorum_notify_fn = on_view};
