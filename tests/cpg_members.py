@@ -38,7 +38,7 @@ with CCpg() as c:
 async def member(group: str = "group") -> AsyncIterator[Cpg]:
     """Yield a handle that has joined the group, and has consumed the event that reports the join."""
     with fail_after(DEADLINE):
-        async with await Cpg.initialize() as cpg:
+        async with Cpg.initialize() as cpg:
             await cpg.join(group)
             confchg = await cpg.next_event()
             assert isinstance(confchg, CpgConfchg)

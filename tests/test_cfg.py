@@ -359,7 +359,7 @@ async def connected(node: Daemon) -> Cfg:
 
 @all_backends()
 async def test_client_reports_local_node_id_and_address(any_daemon: AnyDaemon) -> None:
-    async with await Cfg.initialize() as cfg:
+    async with Cfg.initialize() as cfg:
         assert await cfg.local_get() == 1
         assert [str(address) for address in await cfg.get_node_addrs(0)] == ["127.0.0.1"]
         assert await cfg.get_node_addrs(1) == await cfg.get_node_addrs(0)
@@ -446,7 +446,7 @@ async def test_udpu_unknown_node_is_unreachable(start_daemon: StartDaemon) -> No
 @all_backends()
 async def test_ring_address_matches_cfgtool(knet_daemon: Daemon) -> None:
     printed = knet_daemon.run(["corosync-cfgtool", "-s"], check=True).stdout
-    async with await Cfg.initialize() as cfg:
+    async with Cfg.initialize() as cfg:
         [ring] = await cfg.ring_status_get()
         assert ring.interface_name.split()[1] in printed
         assert [str(address) for address in await cfg.get_node_addrs(0)] == ring.interface_name.split()[1:]
@@ -454,7 +454,7 @@ async def test_ring_address_matches_cfgtool(knet_daemon: Daemon) -> None:
 
 @all_backends()
 async def test_unsupported_requests_fail(knet_daemon: Daemon) -> None:
-    async with await Cfg.initialize() as cfg:
+    async with Cfg.initialize() as cfg:
         with pytest.raises(FailedOperation, match="node 99 is not in"):
             await cfg.node_status_get(99)
         with pytest.raises(NotSupported, match="version 2"):

@@ -309,7 +309,7 @@ def cmapctl_values(daemon: Daemon, *arguments: str) -> dict[str, tuple[str, str]
 async def test_written_value_is_readable_by_c_clients(
     shm_daemon: Daemon, kind: ValueType, value: Value, letters: str
 ) -> None:
-    async with await Cmap.initialize() as cmap:
+    async with Cmap.initialize() as cmap:
         await cmap.set("example.key", value, kind)
         assert await cmap.get_typed("example.key") == TypedValue(kind, value)
         with CMap() as c:
@@ -326,7 +326,7 @@ async def test_get_reads_values_set_by_cmapctl(
     shm_daemon: Daemon, kind: ValueType, value: Value, letters: str
 ) -> None:
     shm_daemon.run(["corosync-cmapctl", "-s", "--", "example.key", letters, str(value)], check=True)
-    async with await Cmap.initialize() as cmap:
+    async with Cmap.initialize() as cmap:
         assert await cmap.get_typed("example.key") == TypedValue(kind, value)
         await cmap.delete("example.key")
 
@@ -335,7 +335,7 @@ async def test_get_reads_values_set_by_cmapctl(
 @all_backends()
 async def test_binary_value_round_trip(any_shm_daemon: AnyDaemon, size: int) -> None:
     value = bytes(range(256)) * (size // 256) + bytes(range(size % 256))
-    async with await Cmap.initialize() as cmap:
+    async with Cmap.initialize() as cmap:
         await cmap.set("example.key", value)
         assert await cmap.get_typed("example.key") == TypedValue(ValueType.BINARY, value)
         await cmap.delete("example.key")
@@ -381,7 +381,7 @@ async def test_event_distinguishes_empty_from_deleted(any_shm_daemon):
 
 @all_backends()
 async def test_inc_and_dec_wrap_around(any_shm_daemon: AnyDaemon) -> None:
-    async with await Cmap.initialize() as cmap:
+    async with Cmap.initialize() as cmap:
         await cmap.set("example.key", 254, ValueType.UINT8)
         for step, value in ((cmap.inc, 255), (cmap.inc, 0), (cmap.dec, 255)):
             await step("example.key")
@@ -397,7 +397,7 @@ async def test_inc_and_dec_wrap_around(any_shm_daemon: AnyDaemon) -> None:
 
 @all_backends()
 async def test_invalid_writes_raise_specific_errors(any_shm_daemon: AnyDaemon) -> None:
-    async with await Cmap.initialize() as cmap:
+    async with Cmap.initialize() as cmap:
         for call in (
             cmap.set("totem.cluster_name", "another"),
             cmap.delete("totem.cluster_name"),
@@ -419,7 +419,7 @@ async def test_invalid_writes_raise_specific_errors(any_shm_daemon: AnyDaemon) -
 
 @all_backends()
 async def test_stats_match_cmapctl(knet_daemon: Daemon) -> None:
-    async with await Cmap.initialize(map="stats") as stats:
+    async with Cmap.initialize(map="stats") as stats:
         keys = [key for key in await stats.keys() if not key.startswith("stats.ipcs.service")]
         theirs = cmapctl_values(knet_daemon, "-m", "stats")
         assert keys == [key for key in theirs if not key.startswith("stats.ipcs.service")]
@@ -435,7 +435,7 @@ async def test_stats_match_cmapctl(knet_daemon: Daemon) -> None:
 @all_backends()
 async def test_stats_map_is_separate_and_read_only(shm_daemon: Daemon) -> None:
     """The statistics map is separate from the main map, and cannot be written."""
-    async with await Cmap.initialize(map="stats") as stats:
+    async with Cmap.initialize(map="stats") as stats:
         with pytest.raises(NotExist):
             await stats.get("quorum.provider")
         with pytest.raises(Access):
@@ -443,7 +443,7 @@ async def test_stats_map_is_separate_and_read_only(shm_daemon: Daemon) -> None:
         with pytest.raises(NotSupported, match="ADD and DELETE"):
             await stats.track_add("stats.", TrackType.MODIFY | TrackType.PREFIX)
         await stats.track_add("stats.ipcs.", TrackType.ADD | TrackType.DELETE | TrackType.PREFIX)
-        async with await Cmap.initialize():
+        async with Cmap.initialize():
             change = await stats.next_event()
             assert change.change is TrackType.ADD
             assert change.key.startswith("stats.ipcs.service0.")
@@ -505,7 +505,7 @@ async def test_event_holds_two_longest_values(cmap):
 
 @all_backends()
 async def test_cmap_changes_arrive_as_events(any_daemon: AnyDaemon) -> None:
-    async with await Cmap.initialize() as cmap, await Votequorum.initialize() as votequorum:
+    async with Cmap.initialize() as cmap, Votequorum.initialize() as votequorum:
         track = await cmap.track_add("runtime.votequorum.", ALL | TrackType.PREFIX)
         await give_many_votes(votequorum)
         await votequorum.setexpected(104)
@@ -523,7 +523,7 @@ async def test_cmap_changes_arrive_as_events(any_daemon: AnyDaemon) -> None:
 
 @all_backends()
 async def test_only_keys_with_prefix_are_tracked(shm_daemon: Daemon) -> None:
-    async with await Cmap.initialize() as cmap:
+    async with Cmap.initialize() as cmap:
         number = await cmap.track_add("example.", ALL | TrackType.PREFIX)
         for arguments in (
             ["-s", "other.key", "u8", "1"],
@@ -549,7 +549,7 @@ async def test_cancellation_does_not_leak_trackers(any_shm_daemon: AnyDaemon) ->
 
     Each leaked tracker would report the key once.
     """
-    async with await Cmap.initialize() as cmap:
+    async with Cmap.initialize() as cmap:
         with any_shm_daemon.frozen():
             for _ in range(3):
                 with move_on_after(0.02) as scope:
@@ -597,7 +597,7 @@ async def test_listing_too_many_keys_raises(monkeypatch: pytest.MonkeyPatch) -> 
     monkeypatch.setattr(cmap_module, "MAX_LISTED_KEYS", 5)
     async with (
         simulated_cluster(nodes=1) as cluster,
-        await Cmap.initialize(address=cluster.address(1)) as cmap,
+        Cmap.initialize(address=cluster.address(1)) as cmap,
     ):
         with pytest.raises(MessageError, match="more than 5 keys"):
             await cmap.keys()
@@ -640,7 +640,7 @@ async def test_listing_is_complete_at_batch_boundary(any_shm_daemon: AnyDaemon) 
     # Names are requested 32 at a time. Test the counts on either side of that boundary.
     for count in (31, 32, 33):
         names = [f"example.{number:03}" for number in range(count)]
-        async with await Cmap.initialize() as cmap:
+        async with Cmap.initialize() as cmap:
             for name in names:
                 await cmap.set(name, "x")
             assert await cmap.keys("example.") == names
@@ -653,7 +653,7 @@ async def test_listing_is_complete_at_batch_boundary(any_shm_daemon: AnyDaemon) 
 async def test_get_all_omits_missing_keys(
     any_shm_daemon: AnyDaemon,
 ) -> None:
-    async with await Cmap.initialize() as cmap:
+    async with Cmap.initialize() as cmap:
         await cmap.set("example.long", "x" * 5000)
         got = await cmap.get_all(["totem.version", "example.missing", "example.long", "quorum.provider"])
         one_by_one = await cmap.items()

@@ -226,7 +226,7 @@ async def send_fragment(connection: Connection, type_: int, message: bytes, msgl
 async def test_client_can_join_send_and_leave(daemon: Daemon) -> None:
     """The client receives an event for its own join, for each message, and for its leave."""
     with fail_after(DEADLINE):
-        async with await Cpg.initialize(deliver_initial_totem_conf=True) as cpg:
+        async with Cpg.initialize(deliver_initial_totem_conf=True) as cpg:
             assert await cpg.local_get() == 1
             await cpg.join("group")
             assert await cpg.next_event() == CpgConfchg("group", (ME,), {ME: CpgReason.JOIN}, {})
@@ -247,7 +247,7 @@ async def test_groups_match_cpgtool(daemon: Daemon) -> None:
     async with contextlib.AsyncExitStack() as stack:
         for name in names:
             await stack.enter_async_context(member(name))
-        async with other_member(names[0]), await Cpg.initialize() as cpg:
+        async with other_member(names[0]), Cpg.initialize() as cpg:
             while len(await cpg.membership_get(names[0])) < 2:
                 pass
             assert await cpg.membership_get(names[0]) == tuple(sorted([ME, OTHER]))
@@ -273,7 +273,7 @@ async def test_many_cpg_groups_can_be_listed(any_shm_daemon: AnyDaemon) -> None:
         for name in names:
             connection = await stack.enter_async_context(await connect("cpg"))
             await connection.request(wire.JOIN.encode(group_name=name, pid=OTHER.pid, flags=0))
-        async with await Cpg.initialize() as cpg:
+        async with Cpg.initialize() as cpg:
             while len(await cpg.groups()) < len(names):
                 pass
             assert sorted(await cpg.groups()) == sorted(names)
@@ -281,7 +281,7 @@ async def test_many_cpg_groups_can_be_listed(any_shm_daemon: AnyDaemon) -> None:
 
 @all_backends()
 async def test_misuse_raises_specific_errors(any_daemon: AnyDaemon) -> None:
-    async with await Cpg.initialize() as cpg:
+    async with Cpg.initialize() as cpg:
         for call in (cpg.mcast(b"x"), cpg.leave()):
             with pytest.raises(NotExist):
                 await call

@@ -75,7 +75,7 @@ async def vq(cluster, dispatched):
 
 @all_backends()
 async def test_user_context_can_be_stored_on_handle(any_daemon: AnyDaemon) -> None:
-    async with await Votequorum.initialize() as handle:
+    async with Votequorum.initialize() as handle:
         assert handle.context is None
         handle.context = marker = object()
         await handle.getinfo()
@@ -258,7 +258,7 @@ async def test_callback_exception_propagates(
     def fail(_: NodelistNotification) -> None:
         raise LookupError("from the callback")
 
-    async with await Votequorum.initialize(nodelist_notify=fail) as handle:
+    async with Votequorum.initialize(nodelist_notify=fail) as handle:
         await handle.trackstart()
         with pytest.raises(LookupError, match="from the callback"):
             await handle.dispatch(DispatchFlags.ALL)
@@ -269,7 +269,7 @@ async def test_callback_exception_propagates(
 async def test_event_without_callback_is_dropped(any_daemon: AnyDaemon) -> None:
     """The dropped event still counts for `DispatchFlags.ONE`."""
     called: list[object] = []
-    async with await Votequorum.initialize(quorum_notify=called.append) as handle:
+    async with Votequorum.initialize(quorum_notify=called.append) as handle:
         await handle.trackstart()
         await handle.dispatch(DispatchFlags.ONE)
         assert called == []
@@ -608,7 +608,7 @@ async def test_new_event_makes_fileno_readable(
 
         group.start(serve)
         await settled()
-        async with await Votequorum.initialize() as other:
+        async with Votequorum.initialize() as other:
             await other.setexpected(MANY_VOTES + 2)
     assert called == votes(2)
 

@@ -172,7 +172,7 @@ async def test_finalize_does_not_mask_cancellation(
 async def test_second_finalize_raises(killable_daemon: Daemon) -> None:
     """Leaving the block after `finalize` is not an error."""
     with killable_daemon.namespace():
-        async with await Quorum.initialize() as handle:
+        async with Quorum.initialize() as handle:
             await handle.finalize()
             with pytest.raises(BadHandle):
                 await handle.finalize()

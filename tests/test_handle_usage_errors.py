@@ -40,7 +40,7 @@ def test_forgotten_await_raises_helpful_error(unused_address: str) -> None:
 
 @all_backends()
 async def test_wrong_argument_type_gets_a_helpful_message(any_shm_daemon: AnyDaemon) -> None:
-    async with await Votequorum.initialize() as handle:
+    async with Votequorum.initialize() as handle:
         with pytest.warns(UserWarning, match=r"trackstart\(flags=TrackFlags\.CHANGES\)"):
             await handle.trackstart(TrackFlags.CHANGES)
         assert isinstance(await anext(handle.events()), NodelistNotification)
@@ -51,7 +51,7 @@ async def test_wrong_argument_type_gets_a_helpful_message(any_shm_daemon: AnyDae
 
 @all_backends()
 async def test_iterating_before_trackstart_warns(any_shm_daemon: AnyDaemon) -> None:
-    async with await Votequorum.initialize() as handle:
+    async with Votequorum.initialize() as handle:
         with (
             pytest.warns(UserWarning, match="no events are sent before trackstart"),
             move_on_after(0.01) as scope,

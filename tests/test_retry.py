@@ -85,7 +85,7 @@ async def test_backoff_can_be_cancelled(autojump_clock: trio.testing.MockClock) 
 
 async def test_flow_control_raises_try_again(daemon: Daemon) -> None:
     """Plain calls are not retried; `retry` succeeds once flow control ends."""
-    async with await Votequorum.initialize() as handle:
+    async with Votequorum.initialize() as handle:
         set_flow_control(daemon, 1)
         with pytest.raises(TryAgain):
             await handle.getinfo()

@@ -51,7 +51,7 @@ async def until_library(times: int = 10) -> None:
         durations: list[float] = []
         for _ in range(times):
             with corosync(transport) as daemon:
-                async with await Votequorum.initialize() as handle:
+                async with Votequorum.initialize() as handle:
                     daemon.signal(signal.SIGSTOP)
                     async with trio.open_nursery() as nursery:
                         for call in [handle.getinfo] * 50 + [handle.next_event] * 3:

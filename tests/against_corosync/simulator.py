@@ -125,6 +125,6 @@ async def flush_totem() -> None:
     """Wait until all pending multicasts are delivered."""
     # Totem delivers messages in order, so the join acts as a barrier.
     with trio.fail_after(DEADLINE):
-        async with await Cpg.initialize() as cpg:
+        async with Cpg.initialize() as cpg:
             await cpg.join("barrier")
             await cpg.next_event()

@@ -42,7 +42,7 @@ LONGEST = "n" * 254
 @contextlib.asynccontextmanager
 async def _both() -> AsyncIterator[tuple[Votequorum, CVotequorum]]:
     with CVotequorum() as theirs:
-        async with await Votequorum.initialize() as ours:
+        async with Votequorum.initialize() as ours:
             yield ours, theirs
 
 
@@ -231,7 +231,7 @@ async def test_no_events_after_trackstop(both: tuple[Votequorum, CVotequorum]) -
 @all_backends()
 async def test_quorum_calls_match_libquorum(daemon: Daemon, model: Any) -> None:
     with CQuorum(model=model) as theirs:
-        async with await Quorum.initialize(model=model) as ours:
+        async with Quorum.initialize(model=model) as ours:
             assert ours.quorum_type == theirs.quorum_type == QuorumType.SET
             assert (CS_OK, int(await ours.getquorate())) == theirs.getquorate()
             await ours.trackstart()
@@ -257,7 +257,7 @@ async def test_valid_device_name_is_accepted(both: tuple[Votequorum, CVotequorum
 @all_backends()
 async def test_cmap_matches_libcmap(daemon: Daemon) -> None:
     with CMap() as theirs:
-        async with await Cmap.initialize() as ours:
+        async with Cmap.initialize() as ours:
             for prefix in ("", "nodelist.", "runtime.votequorum.", "no such prefix"):
                 error, found = theirs.items(prefix)
                 assert error == CS_OK
@@ -275,7 +275,7 @@ async def test_long_cmap_value_is_read_in_full(daemon: Daemon) -> None:
     value = "v" * 4000
     with CMap() as theirs:
         assert theirs.set("test.long", value) == CS_OK
-        async with await Cmap.initialize() as ours:
+        async with Cmap.initialize() as ours:
             assert await ours.get("test.long") == value
 
 
@@ -284,7 +284,7 @@ async def test_cmap_get_retries_if_value_grows(daemon: Daemon, monkeypatch: pyte
     """The value grows between the request for its length and the request for its content."""
     values = ["v" * length for length in range(300, 1000, 100)]
     with CMap() as theirs:
-        async with await Cmap.initialize() as ours:
+        async with Cmap.initialize() as ours:
 
             async def then_grow(message: bytes, **options: Any) -> bytes:
                 response = await request(message, **options)
@@ -309,7 +309,7 @@ async def test_cmap_get_retries_if_value_grows(daemon: Daemon, monkeypatch: pyte
 async def test_longest_cmap_value_is_read_intact(daemon: Daemon) -> None:
     longest = "v" * (16 * 1024 - 1)
     with CMap() as theirs:
-        async with await Cmap.initialize() as ours:
+        async with Cmap.initialize() as ours:
             track = await ours.track_add("test.", TrackType.ADD | TrackType.MODIFY | TrackType.PREFIX)
             for first in "ab":
                 assert theirs.set("test.longest", first + longest[1:]) == CS_OK

@@ -87,11 +87,11 @@ async def run_scenario(scenario: Scenario) -> list[StepResult]:
     """Connect to the daemon, and return the result of each step."""
     async with contextlib.AsyncExitStack() as stack:
         session = Session(
-            await stack.enter_async_context(await Cmap.initialize()),
-            await stack.enter_async_context(await Cmap.initialize(map="stats")),
-            await stack.enter_async_context(await Cfg.initialize()),
-            await stack.enter_async_context(await Cfg.initialize()),
-            await stack.enter_async_context(await Votequorum.initialize()),
+            await stack.enter_async_context(Cmap.initialize()),
+            await stack.enter_async_context(Cmap.initialize(map="stats")),
+            await stack.enter_async_context(Cfg.initialize()),
+            await stack.enter_async_context(Cfg.initialize()),
+            await stack.enter_async_context(Votequorum.initialize()),
         )
         results = []
         for step in scenario:

@@ -334,7 +334,7 @@ async def test_notifyd_reports_changes(host: Host) -> None:
         simulation.heal()
         await until("is now quorate", "[2] ip:127.0.0.1 joined", "link 0 to node 3 is now operational")
         told = ""
-        async with await Votequorum.initialize():
+        async with Votequorum.initialize():
             await until("is now connected to corosync")
         await until("is now disconnected from corosync")
         process.terminate()

@@ -88,7 +88,7 @@ async def test_renaming_qdevice_is_not_visible_immediately(
     clock: object, daemon: Daemon | None, request_: bytes, after: str
 ) -> None:
     """getinfo still returns the old name immediately after an update or unregistration."""
-    async with await Votequorum.initialize() as handle:
+    async with Votequorum.initialize() as handle:
         await handle.qdevice_register("one")
         done, answer = await send_batch(request_, GETINFO)
         assert wire.STATUS_RESPONSE.decode(done).error == CsErrorCode.OK
@@ -101,5 +101,5 @@ async def test_concurrent_qdevice_register_gets_try_again(clock: object, daemon:
     answers = await send_batch(*(wire.QDEVICE_REGISTER.encode(name=name) for name in ("one", "two")))
     errors = [wire.STATUS_RESPONSE.decode(answer).error for answer in answers]
     assert errors == [CsErrorCode.TRY_AGAIN, CsErrorCode.OK]
-    async with await Votequorum.initialize() as handle:
+    async with Votequorum.initialize() as handle:
         assert (await handle.getinfo()).qdevice_name == "one"

@@ -416,7 +416,7 @@ async def test_corosync_rejects_stale_ring_id(pair: Cluster) -> None:
     async with contextlib.AsyncExitStack() as stack:
         with pair[1].namespace():
             voter = await stack.enter_async_context(QuorumDevice("device"))
-            raw = await stack.enter_async_context(await Votequorum.initialize())
+            raw = await stack.enter_async_context(Votequorum.initialize())
         view = await voter.next_view()
         await voter.cast(True, view)
         pair.partition([1], [2])
@@ -519,7 +519,7 @@ async def test_conflicting_device_name_raises(single: Daemon) -> None:
             await device.rename("renamed")
             assert device.name == "renamed"
             await device.cast(True)
-            async with await Votequorum.initialize() as vq:
+            async with Votequorum.initialize() as vq:
                 assert (await vq.getinfo()).qdevice_name == "renamed"
                 await vq.qdevice_update("renamed", "theirs")
                 with trio.fail_after(DEADLINE):
@@ -736,7 +736,7 @@ async def test_qdevice_poll_treats_nonzero_as_a_yes_vote(single: Daemon, number:
 @pytest.mark.parametrize("number", [-1, 2**32])
 async def test_out_of_range_vote_is_rejected(single: Daemon, number: int) -> None:
     with single.namespace():
-        async with await Votequorum.initialize() as handle:
+        async with Votequorum.initialize() as handle:
             with pytest.raises(InvalidParam, match="cast_vote must be a uint32"):
                 await handle.qdevice_poll("device", number, RingId(1, 1))
 

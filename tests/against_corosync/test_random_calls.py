@@ -57,7 +57,7 @@ class NodeHandles:
 
     @classmethod
     async def connect(cls, address: str | None = None) -> NodeHandles:
-        async with await Quorum.initialize(address=address) as quorum:
+        async with Quorum.initialize(address=address) as quorum:
             await quorum.trackstart(flags=TrackFlags.CURRENT)
             event: Any = await quorum.next_event()
         vq = await Votequorum.initialize(address=address)

@@ -57,7 +57,7 @@ SEQUENCES: dict[str, list[Config]] = {
 
 async def look(device: bool) -> dict[str, Any]:
     """What a node reports about its votes, and the results of a device's calls."""
-    async with await Votequorum.initialize() as handle, await Cmap.initialize() as cmap:
+    async with Votequorum.initialize() as handle, Cmap.initialize() as cmap:
         found: dict[str, Any] = {"info": await handle.getinfo()}
         if device:
             found["register"] = await outcome(handle.qdevice_register("one"))
@@ -122,11 +122,11 @@ async def test_no_quorum_provider_behaves_like_corosync(start_daemon: StartDaemo
         with pytest.raises(Library):
             await Votequorum.initialize()
         for model in (0, 1):
-            async with await Quorum.initialize(model=model) as handle:
+            async with Quorum.initialize(model=model) as handle:
                 found += [handle.quorum_type, await handle.getquorate()]
                 await handle.trackstart(TrackFlags.CURRENT)
                 found += [without_sequence(await handle.next_event()) for _ in range(model + 1)]
-        async with await Cmap.initialize() as cmap:
+        async with Cmap.initialize() as cmap:
             found += [await cmap.items(prefix) for prefix in ("runtime.votequorum.", "quorum.")]
         return found
 
@@ -142,7 +142,7 @@ def without_sequence(event: Any) -> str:
 
 
 async def test_removed_node_stays_in_runtime_members() -> None:
-    async with simulated_cluster(3) as cluster, await Cmap.initialize(address=cluster.address(1)) as cmap:
+    async with simulated_cluster(3) as cluster, Cmap.initialize(address=cluster.address(1)) as cmap:
         cluster.kill(3)
         cluster.reload(configuration(2))
         assert await cmap.get("runtime.members.3.status") == "left"

@@ -203,7 +203,7 @@ def test_callback_may_start_event_loop(any_daemon: AnyDaemon, run: Callable[...,
     went_on = []
 
     async def react() -> None:
-        async with await AsyncVotequorum.initialize() as other:
+        async with AsyncVotequorum.initialize() as other:
             with move_on_after(0.01) as scope:
                 await other.next_event()
             went_on.append(scope.cancelled_caught and backend.current().name != "blocking")

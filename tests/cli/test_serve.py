@@ -184,7 +184,7 @@ async def test_console_can_restart_an_unregistered_qdevice(tmp_path: Path, prefi
     conf.write_text(CONF.replace("wait_for_all: 1", "device {\n model: net\n votes: 2\n }"))
     with Served(tmp_path, "--prefix", prefix, "--config", str(conf)) as served:
         served.run_command("qdevice on 4")
-        async with await Votequorum.initialize(address=f"@{prefix}-{{service}}") as vq:
+        async with Votequorum.initialize(address=f"@{prefix}-{{service}}") as vq:
             await vq.qdevice_unregister("simulated")
         assert quorate(served.run_command("qdevice on 4")) == [True, True]
         assert status(prefix)["qdevice"]["name"] == "simulated"

@@ -94,7 +94,7 @@ async def test_simulator_accepts_knet_transport_setting() -> None:
     assert parse_corosync_conf(text).ignored == ()
     async with simulated_cluster(nodes=1) as cluster:
         address = str(cluster.address(1)).format(service="cmap")
-        async with await Cmap.initialize(address=address) as cmap:
+        async with Cmap.initialize(address=address) as cmap:
             shown = {(key, str(await cmap.get(key))) for key, _ in AS_SIMULATED}
     assert shown == AS_SIMULATED
 

@@ -143,7 +143,7 @@ async def test_only_votequorum_responds_while_syncing(pair: SimulatedCluster) ->
 
 
 async def test_cmap_get_is_never_stale(cluster: SimulatedCluster) -> None:
-    async with await Cmap.initialize(address=cluster.address(1)) as cmap:
+    async with Cmap.initialize(address=cluster.address(1)) as cmap:
         for change, status in ((cluster.kill, "left"), (cluster.up, "joined")):
             change(3)
             for _ in range(2):
@@ -152,7 +152,7 @@ async def test_cmap_get_is_never_stale(cluster: SimulatedCluster) -> None:
 
 
 async def test_cmap_rejects_unknown_track_flags(cluster: SimulatedCluster) -> None:
-    async with await Cmap.initialize(address=cluster.address(1)) as cmap:
+    async with Cmap.initialize(address=cluster.address(1)) as cmap:
         for flags in (16, 32 | TrackType.ADD, 1 << 30):
             await assert_raises(InvalidParam, cmap.track_add("totem.", TrackType(flags)))
 

@@ -269,7 +269,7 @@ async def test_idle_handshakes_do_not_block_others(
         silent.append(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
         silent[-1].connect(address)
         await assert_served(good_client)
-    async with await Votequorum.initialize(address=cluster.address(1)) as another:
+    async with Votequorum.initialize(address=cluster.address(1)) as another:
         await assert_served(another)
     # The oldest handshakes were dropped to make space for newer ones.
     assert silent[0].recv(1) == b""

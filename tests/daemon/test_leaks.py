@@ -30,12 +30,12 @@ def open_resources() -> tuple[int, int, list[str]]:
 async def connects(cluster: SimulatedCluster) -> None:
     for client in (Votequorum, Quorum, Cmap, Cfg):
         make: Any = client
-        async with await make.initialize(address=cluster.address(1)):
+        async with make.initialize(address=cluster.address(1)):
             pass
 
 
 async def tracks_and_disconnects(cluster: SimulatedCluster) -> None:
-    async with await Votequorum.initialize(address=cluster.address(1)) as vq:
+    async with Votequorum.initialize(address=cluster.address(1)) as vq:
         await vq.trackstart(flags=TrackFlags.CHANGES)
 
 
@@ -44,7 +44,7 @@ async def handshake_only(cluster: SimulatedCluster) -> None:
 
 
 async def loses_its_node(cluster: SimulatedCluster) -> None:
-    async with await Votequorum.initialize(address=cluster.address(2)):
+    async with Votequorum.initialize(address=cluster.address(2)):
         cluster.kill(2)
     cluster.up(2)
 
@@ -119,7 +119,7 @@ CLIENT = """
 import sys, trio
 from votequorum_ipc import Votequorum
 async def main():
-    async with await Votequorum.initialize(address=sys.argv[1]) as vq:
+    async with Votequorum.initialize(address=sys.argv[1]) as vq:
         await vq.trackstart()
         print("connected", flush=True)
         while True:

@@ -30,13 +30,13 @@ async def cluster() -> AsyncIterator[SimulatedCluster]:
 async def link(cluster: SimulatedCluster, node: int, peer: int, number: int = 0) -> dict[str, object]:
     """Return a node's statistics for one link."""
     prefix = f"stats.knet.node{peer}.link{number}."
-    async with await Cmap.initialize(map="stats", address=cluster.address(node)) as stats:
+    async with Cmap.initialize(map="stats", address=cluster.address(node)) as stats:
         return {key.removeprefix(prefix): value for key, value in (await stats.items(prefix)).items()}
 
 
 async def connected(cluster: SimulatedCluster, node: int, peer: int) -> list[bool]:
     """Which links to another node are connected, according to cfg."""
-    async with await Cfg.initialize(address=cluster.address(node)) as cfg:
+    async with Cfg.initialize(address=cluster.address(node)) as cfg:
         status = await cfg.node_status_get(peer)
         assert status.reachable is any(each.connected for each in status.link_status)
         return [each.connected for each in status.link_status if each.enabled]
@@ -79,7 +79,7 @@ async def test_link_0_is_optional() -> None:
     async with simulated_cluster(config=config) as cluster:
         assert (await link(cluster, 1, 2, 1))["connected"] == 1
         assert await link(cluster, 1, 2, 0) == {}
-        async with await Cfg.initialize(address=cluster.address(1)) as cfg:
+        async with Cfg.initialize(address=cluster.address(1)) as cfg:
             assert [each.enabled for each in (await cfg.node_status_get(2)).link_status[:3]] == [0, 1, 0]
             assert [each.interface_name for each in await cfg.ring_status_get()] == ["1 192.0.2.1"]
 
@@ -146,12 +146,12 @@ async def test_restart_resets_link_stats_on_that_node_only(
     seen, own = await link(cluster, 1, 2), await link(cluster, 2, 1)
     assert (seen["up_count"], seen["down_count"]) == (2, 2)
     assert (own["up_count"], own["down_count"], own["tx_ping_packets"]) == (1, 1, 0)
-    async with await Cmap.initialize(map="stats", address=cluster.address(1)) as stats:
+    async with Cmap.initialize(map="stats", address=cluster.address(1)) as stats:
         assert await stats.get("stats.srp.operational_token_lost") == 1
 
 
 async def test_simulated_stats_can_be_set_and_cleared(cluster: SimulatedCluster) -> None:
-    async with await Cmap.initialize(map="stats", address=cluster.address(1)) as stats:
+    async with Cmap.initialize(map="stats", address=cluster.address(1)) as stats:
         number = await stats.track_add("stats.srp.mcast_retx", TrackType.MODIFY)
         cluster.set_statistic(1, "stats.srp.mcast_retx", 7)
         cluster.set_statistic(1, "stats.knet.node2.link1.tx_data_errors", 3)
@@ -194,8 +194,8 @@ async def test_cfg_reload_applies_only_valid_config(
 ) -> None:
     monkeypatch.setattr("votequorum_ipc.cfg._REASON_TIMEOUT", DEADLINE)
     async with (
-        await Cfg.initialize(address=cluster.address(1)) as cfg,
-        await Cmap.initialize(address=cluster.address(2)) as cmap,
+        Cfg.initialize(address=cluster.address(1)) as cfg,
+        Cmap.initialize(address=cluster.address(2)) as cmap,
     ):
         cluster.write_config(ClusterConfig(nodes=TWO_LINKS.nodes, expected_votes=5))
         assert await cmap.get_or_none("quorum.expected_votes") is None
@@ -211,7 +211,7 @@ async def test_cfg_reload_applies_only_valid_config(
 
 async def test_cfg_kill_node_removes_node_from_cluster(cluster: SimulatedCluster) -> None:
     async with contextlib.AsyncExitStack() as stack:
-        cfg = await stack.enter_async_context(await Cfg.initialize(address=cluster.address(1)))
+        cfg = await stack.enter_async_context(Cfg.initialize(address=cluster.address(1)))
         await cfg.kill_node(3, "for a test")
         assert cluster.model.partitions() == [(1, 2)]
         await cfg.kill_node(1, "itself")
@@ -223,8 +223,8 @@ async def test_cfg_shutdown_request_expires_after_5_seconds(
 ) -> None:
     """An unanswered shutdown request is canceled after five seconds of virtual time."""
     async with (
-        await Cfg.initialize(address=cluster.address(1)) as asking,
-        await Cfg.initialize(address=cluster.address(1)) as tracking,
+        Cfg.initialize(address=cluster.address(1)) as asking,
+        Cfg.initialize(address=cluster.address(1)) as tracking,
     ):
         await tracking.trackstart()
         for seconds, nodes in ((5.1, (1, 2, 3)), (4.9, (2, 3))):

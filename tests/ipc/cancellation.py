@@ -41,7 +41,7 @@ async def check_cancelled_connect(cancel_at_each_checkpoint: CancelSweep) -> lis
     """Connect and disconnect, cancelling at each checkpoint. Return the result of the sweep."""
 
     async def connect() -> None:
-        async with await Quorum.initialize():  # it also makes a call
+        async with Quorum.initialize():  # it also makes a call
             pass
 
     async def nothing() -> None:

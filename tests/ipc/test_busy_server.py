@@ -102,7 +102,7 @@ async def test_no_polling_in_virtual_time(mock_clock: trio.testing.MockClock) ->
     """Otherwise, a test that skips a long hang would have to stop at every poll."""
     async with (
         simulated_cluster(1) as cluster,
-        await Votequorum.initialize(address=cluster.address(1)) as handle,
+        Votequorum.initialize(address=cluster.address(1)) as handle,
         trio.open_nursery() as nursery,
     ):
         cluster.pause(1)

@@ -119,7 +119,7 @@ def handle(any_daemon: AnyDaemon) -> AsyncFixture:
     @contextlib.asynccontextmanager
     async def opened() -> AsyncIterator[Votequorum]:
         with assert_no_leaks():
-            async with await Votequorum.initialize() as handle:
+            async with Votequorum.initialize() as handle:
                 yield handle
         await eventually_async(
             lambda: not open_resources().files, otherwise="the daemon has removed its files"
@@ -176,8 +176,8 @@ async def test_cancelled_read_loses_no_events(shm_daemon: Daemon, name: str, her
         taken.append(event.expected_votes)
 
     async with (
-        await Votequorum.initialize(expectedvotes_notify=note) as handle,
-        await Votequorum.initialize() as other,
+        Votequorum.initialize(expectedvotes_notify=note) as handle,
+        Votequorum.initialize() as other,
     ):
         await other.setvotes(1, 100)
         async with asyncio.timeout(DEADLINE):

@@ -88,7 +88,7 @@ async def cancel_at_each_checkpoint(call: Call, after: Call) -> list[int]:
 @pytest.fixture
 async def handle(any_daemon: AnyDaemon) -> AsyncIterator[Votequorum]:
     with assert_no_leaks():
-        async with await Votequorum.initialize() as handle:
+        async with Votequorum.initialize() as handle:
             yield handle
     await eventually_async(lambda: not open_resources().files, otherwise="the daemon has removed its files")
 
@@ -131,7 +131,7 @@ async def test_cancelled_key_listing_frees_iterator(
     monkeypatch.setattr(votequorum_ipc.daemon.services.cmap, "MAX_HANDLES", 1)
     async with (
         simulated_cluster(1, transport=transport) as cluster,
-        await Cmap.initialize(address=cluster.address(1)) as cmap,
+        Cmap.initialize(address=cluster.address(1)) as cmap,
     ):
         prefix = "runtime.votequorum.two"
 
@@ -222,7 +222,7 @@ async def test_cancelling_does_not_affect_other_tasks(any_shm_daemon: AnyDaemon)
                     assert not doomed
                     answers += 1
 
-    async with await Votequorum.initialize() as handle, trio.open_nursery() as nursery:
+    async with Votequorum.initialize() as handle, trio.open_nursery() as nursery:
         for number in range(20):
             nursery.start_soon(ask, handle, number % 2 == 0)
     assert answers == 1000

@@ -21,7 +21,7 @@ from votequorum_ipc.testing import DeviceConfig, simulated_cluster
 async def test_wall_clock_jumps_are_ignored(daemon: Daemon, monkeypatch: pytest.MonkeyPatch) -> None:
     chance = random.Random(6)
     monkeypatch.setattr(time, "time", lambda: chance.uniform(-(2**40), 2**40))
-    async with await Votequorum.initialize() as handle:
+    async with Votequorum.initialize() as handle:
         await handle.trackstart()
         await handle.next_event()
         for _ in range(100):

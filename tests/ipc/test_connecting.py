@@ -39,6 +39,15 @@ async def test_context_manager_closes_the_handle(client, simulated_cluster_in_th
 
 
 @all_backends()
+async def test_awaited_handle_is_a_context_manager(simulated_cluster_in_thread):
+    with simulated_cluster_in_thread(1) as cluster:
+        async with await Votequorum.initialize(address=cluster.address()) as vq:
+            assert (await vq.getinfo()).node_id == 1
+        with pytest.raises(BadHandle):
+            vq.fileno()
+
+
+@all_backends()
 async def test_async_for_yields_events(simulated_cluster_in_thread):
     with simulated_cluster_in_thread(1) as cluster:
         async with Votequorum.initialize(address=cluster.address()) as vq:

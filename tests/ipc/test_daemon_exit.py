@@ -121,7 +121,7 @@ async def test_gc_removes_files_of_dead_daemon(start_daemon: StartDaemon, transp
 async def test_shm_files_are_removed_if_daemon_is_zombie() -> None:
     """The daemon is a zombie: it is a child of this process, and we haven't reaped it yet."""
     with simulated_cluster_in_process(nodes=1) as cluster:
-        async with await Votequorum.initialize(address=cluster.address(1)) as handle:
+        async with Votequorum.initialize(address=cluster.address(1)) as handle:
             pid = handle.connection.server_pid
             os.kill(pid, signal.SIGKILL)
             # The daemon's sockets close before it becomes a zombie, and closing only waits 30 ms for that.
@@ -134,7 +134,7 @@ async def test_shm_files_are_removed_if_daemon_is_zombie() -> None:
 async def test_call_to_frozen_daemon_times_out(start_daemon: StartDaemon, transport: TransportName) -> None:
     daemon = start_daemon(Config(transport=transport))
     with daemon.namespace():
-        async with await Votequorum.initialize() as handle:
+        async with Votequorum.initialize() as handle:
             with daemon.frozen():
                 for _ in range(5):
                     with trio.move_on_after(0.02) as scope:

@@ -41,7 +41,7 @@ async def test_unrelated_socket_cannot_send_to_client(
 
     async with simulated_cluster(1, transport="socket") as cluster:
         monkeypatch.setattr(socket, "socket", Besieged)
-        async with await Votequorum.initialize(address=cluster.address(1)) as handle:
+        async with Votequorum.initialize(address=cluster.address(1)) as handle:
             assert told == [PermissionError, PermissionError]
             transport: Any = handle.connection._transport
             for sock in (transport.request_socket, transport.event_socket):

@@ -27,7 +27,7 @@ from votequorum_ipc.types import Connected
 async def test_connect_fails_cleanly_at_each_fd_limit(
     any_daemon,
 ) -> None:
-    async with await Votequorum.initialize() as handle:
+    async with Votequorum.initialize() as handle:
         await handle.getinfo()  # imports on first use need descriptors too
     refusals = 0
     while await is_refused(limit_free_fds(refusals)):
@@ -40,7 +40,7 @@ async def is_refused(limit: contextlib.AbstractContextManager[None]) -> bool:
     """Connect under a limit. Return True if that fails cleanly, or False if it succeeds."""
     with assert_no_leaks(), limit:
         try:
-            async with await Votequorum.initialize() as handle:
+            async with Votequorum.initialize() as handle:
                 return (await handle.getinfo()).node_id != 1
         except Library as error:
             return "Too many open files" in str(error)
@@ -126,7 +126,7 @@ async def test_handle_is_usable_after_fileno_fails(
     any_daemon,
 ) -> None:
     with assert_no_leaks():
-        async with await Votequorum.initialize() as handle:
+        async with Votequorum.initialize() as handle:
             for descriptors in (0, 1):
                 with limit_free_fds(descriptors), pytest.raises(CsError, match="Too many open files"):
                     handle.fileno()
@@ -162,7 +162,7 @@ async def test_all_fds_are_close_on_exec(daemon: Daemon) -> None:
     before = open_fds()
     given = daemon.connect("quorum")
     given.set_inheritable(True)
-    async with await Votequorum.initialize() as handle, await Quorum.initialize(address=given):
+    async with Votequorum.initialize() as handle, Quorum.initialize(address=given):
         handle.fileno()
         ours = open_fds() - before
         assert len(ours) >= 10
@@ -179,7 +179,7 @@ async def test_watcher_reports_running_out_of_fds(
     """Whatever the file descriptor limit, we either report a lost connection or report every change."""
     losses = 0
     while True:
-        async with await Votequorum.initialize() as other, watch_quorum(patience=None) as watcher:
+        async with Votequorum.initialize() as other, watch_quorum(patience=None) as watcher:
             with limit_free_fds(losses):
                 with trio.fail_after(DEADLINE):
                     view = await anext(watcher)

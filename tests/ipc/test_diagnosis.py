@@ -28,7 +28,7 @@ from votequorum_ipc import CsError, Votequorum
 {before}
 async def main():
     try:
-        async with await Votequorum.initialize({arguments}) as handle:
+        async with Votequorum.initialize({arguments}) as handle:
             print("node", (await handle.getinfo()).node_id)
     except CsError as error:
         print(type(error).__name__, error)

@@ -38,7 +38,7 @@ def changes() -> Iterator[int]:
 async def test_unread_events_are_kept_in_order(
     many_votes_daemon: Daemon,
 ) -> None:
-    async with await Votequorum.initialize() as handle:
+    async with Votequorum.initialize() as handle:
         await handle.trackstart(7, TrackFlags.CHANGES_ONLY)
         for votes in changes():
             await handle.setexpected(votes)  # waiting fetches the events
@@ -50,7 +50,7 @@ async def test_slow_reader_loses_no_events(
     many_votes_daemon: Daemon,
 ) -> None:
     """The daemon buffers the events until the client reads them."""
-    async with await Votequorum.initialize() as quiet, await Votequorum.initialize() as busy:
+    async with Votequorum.initialize() as quiet, Votequorum.initialize() as busy:
         await quiet.trackstart(7, TrackFlags.CHANGES_ONLY)
         for votes in changes():
             await busy.setexpected(votes)
@@ -63,7 +63,7 @@ async def test_queued_events_precede_overflow_error(
 ) -> None:
     monkeypatch.setattr(exchange, "MAX_UNREAD_EVENT_BYTES", 50 * (40 + event_queue._OVERHEAD))
     with assert_no_leaks():
-        async with await Votequorum.initialize() as handle, await Votequorum.initialize() as busy:
+        async with Votequorum.initialize() as handle, Votequorum.initialize() as busy:
             await handle.trackstart(7, TrackFlags.CHANGES_ONLY)
             for votes in range(MANY_VOTES + 2, MANY_VOTES + 62):
                 await busy.setexpected(votes)

@@ -83,7 +83,7 @@ async def test_impostor_on_default_address_is_rejected(
 
 
 async def test_user_in_server_uids_is_trusted(impostor: Host) -> None:
-    async with await Votequorum.initialize(server_uids={NOBODY}) as handle:
+    async with Votequorum.initialize(server_uids={NOBODY}) as handle:
         assert handle.connection.server_uid == NOBODY
         assert (await handle.getinfo()).node_id == 1
     status = await cluster_status(server_uids={0, NOBODY})
@@ -91,7 +91,7 @@ async def test_user_in_server_uids_is_trusted(impostor: Host) -> None:
 
 
 async def test_explicit_address_skips_server_uid_check(impostor: Host) -> None:
-    async with await Votequorum.initialize(address="@{service}") as handle:
+    async with Votequorum.initialize(address="@{service}") as handle:
         assert handle.connection.server_uid == NOBODY
         assert (await handle.getinfo()).node_id == 1
 
@@ -100,9 +100,7 @@ async def test_server_uid_is_checked_at_custom_address() -> None:
     async with simulated_cluster(1) as cluster:
         with pytest.raises(Security, match=r"server_uids: 1, 2$"):
             await Votequorum.initialize(address=cluster.address(1), server_uids={1, 2})
-        async with await Votequorum.initialize(
-            address=cluster.address(1), server_uids={os.getuid()}
-        ) as handle:
+        async with Votequorum.initialize(address=cluster.address(1), server_uids={os.getuid()}) as handle:
             assert (handle.connection.server_uid, handle.connection.server_pid) == (os.getuid(), os.getpid())
 
 

@@ -85,7 +85,7 @@ async def test_forked_child_cannot_use_handle(
         gc.collect()
 
     before = (open_resources().descriptors, open_resources().mappings)
-    async with await Votequorum.initialize() as handle, await Quorum.initialize() as quorum:
+    async with Votequorum.initialize() as handle, Quorum.initialize() as quorum:
         handle.fileno()
         forgotten = [quorum]
         await handle.trackstart()
@@ -105,7 +105,7 @@ async def test_pending_calls_complete_after_fork(any_daemon) -> None:
     async def note(call: Callable[[], Awaitable[object]]) -> None:
         answers.append(type(await call()).__name__)
 
-    async with await Votequorum.initialize() as handle, trio.open_nursery() as nursery:
+    async with Votequorum.initialize() as handle, trio.open_nursery() as nursery:
         nursery.start_soon(note, handle.next_event)
         with any_daemon.frozen():
             for _ in range(50):
@@ -143,7 +143,7 @@ async def test_forked_child_does_not_delay_disconnect(
 
 
 async def test_other_thread_cannot_use_handle(any_daemon) -> None:
-    async with await Votequorum.initialize() as handle:
+    async with Votequorum.initialize() as handle:
 
         async def finalize() -> None:
             with pytest.raises(BadHandle, match="another thread"):
@@ -164,7 +164,7 @@ def test_each_thread_can_use_its_own_handle(daemon: Daemon) -> None:
     answers: list[int] = []
 
     async def ask() -> None:
-        async with await Votequorum.initialize() as handle:
+        async with Votequorum.initialize() as handle:
             await handle.trackstart()
             async with trio.open_nursery() as nursery:
                 for _ in range(5):
@@ -242,7 +242,7 @@ ENDINGS = {
     "with a handle in a cycle": "cycle = [handle]; cycle.append(cycle); del handle",
     "by sys.exit within a run": """
 async def main():
-    async with await Votequorum.initialize() as inner:
+    async with Votequorum.initialize() as inner:
         handle.inner = inner
         sys.exit(0)
 trio.run(main)
@@ -251,7 +251,7 @@ trio.run(main)
 import threading, time
 ready = threading.Event()
 async def wait():
-    async with await Votequorum.initialize() as inner:
+    async with Votequorum.initialize() as inner:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(inner.next_event)
             await inner.getinfo()

@@ -31,7 +31,7 @@ os.setgid(int(sys.argv[2]))
 os.setuid(int(sys.argv[1]))
 async def main():
     try:
-        async with await Votequorum.initialize() as handle:
+        async with Votequorum.initialize() as handle:
             print("node", (await handle.getinfo()).node_id)
     except CsError as error:
         print(type(error).__name__, error)
@@ -77,7 +77,7 @@ async def test_votequorum_unavailable_without_provider(
     with daemon.namespace():
         with pytest.raises(Library, match="corosync is running, but its votequorum service is not"):
             await Votequorum.initialize()
-        async with await Quorum.initialize() as quorum:
+        async with Quorum.initialize() as quorum:
             assert quorum.quorum_type == QuorumType.FREE
             assert await quorum.getquorate() is True
 
@@ -93,7 +93,7 @@ async def test_invalid_address_raises_invalid_param(address: str) -> None:
 async def test_all_address_forms_connect(daemon: Daemon) -> None:
     addresses = (None, "@cmap", "@{service}", Path("@cmap"), daemon.connect("cmap"))
     for address in addresses:
-        async with await Cmap.initialize(address=address) as cmap:
+        async with Cmap.initialize(address=address) as cmap:
             assert await cmap.get("runtime.votequorum.this_node_id") == 1
 
 
@@ -103,12 +103,12 @@ async def test_address_can_be_a_filesystem_path(start_daemon: StartDaemon, trans
     daemon = start_daemon(Config(transport=transport, filesystem_sockets=True))  # type: ignore[arg-type]
     with daemon.namespace():
         template = str(daemon.socket_path("votequorum")).replace("votequorum", "{service}")
-        async with await Votequorum.initialize(address=template) as handle:
+        async with Votequorum.initialize(address=template) as handle:
             assert handle.connection.transport == transport
             assert (await handle.getinfo()).node_id == 1
             await handle.trackstart()
             await handle.next_event()
-        async with await Quorum.initialize(address=Path(template)) as quorum:
+        async with Quorum.initialize(address=Path(template)) as quorum:
             assert await quorum.getquorate()
 
 

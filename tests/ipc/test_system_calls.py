@@ -88,7 +88,7 @@ async def test_unsupported_ioctl_falls_back_to_polling(
         raise OSError(errno.ENOTTY, "Inappropriate ioctl for device")
 
     monkeypatch.setattr("votequorum_ipc.ipc.transport.fcntl.ioctl", refuse)
-    async with await Votequorum.initialize() as handle, trio.open_nursery() as nursery:
+    async with Votequorum.initialize() as handle, trio.open_nursery() as nursery:
         with shm_daemon.frozen():
             nursery.start_soon(handle.getinfo)
             await eventually_async(lambda: asked > 1, otherwise="ioctl is called more than once")

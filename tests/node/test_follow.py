@@ -170,7 +170,7 @@ async def test_failure_tolerance_is_unknown_after_reload(
     half = Config(nodes=(Node(1), Node(2, address="127.0.0.2")), quorum=options)
     with start_daemon(half).namespace():
         assert (await cluster_status()).margin is not None
-        async with await Cfg.initialize() as cfg:
+        async with Cfg.initialize() as cfg:
             await cfg.reload_config()
         assert (await cluster_status()).margin is None
 
@@ -182,7 +182,7 @@ async def test_token_timeout_is_reread_after_config_reload(start_daemon: StartDa
             assert follower.failover.lost == 11
             file = daemon.directory / "corosync.conf"
             file.write_text(file.read_text().replace("token: 5000", "token: 1000"))
-            async with await Cfg.initialize() as cfg:
+            async with Cfg.initialize() as cfg:
                 await cfg.reload_config()
             await read_until(follower, lambda: follower.failover.lost == 2.2)
 

@@ -50,7 +50,7 @@ async def test_node_loss_reduces_failure_tolerance() -> None:
 async def test_invalid_tie_breaker_does_not_break_status() -> None:
     """Only the margin is missing from the status."""
     async with simulated_cluster(nodes=4, auto_tie_breaker=TieBreaker.LOWEST) as cluster:
-        async with await Cmap.initialize(address=sibling(cluster.address(), "cmap")) as cmap:
+        async with Cmap.initialize(address=sibling(cluster.address(), "cmap")) as cmap:
             await cmap.set("runtime.votequorum.atb_type", math.inf, ValueType.DOUBLE)
         status = await cluster_status(cluster.address())
     assert (status.quorate, status.margin) == (True, None)

@@ -377,7 +377,7 @@ async def test_state_is_consistent_while_qdevice_is_flapping(
     daemon = start_daemon(Config(nodes=nodes, device=Device(timeout=100_000)))
     seen: set[bool] = set()
     with daemon.namespace():
-        async with await Votequorum.initialize() as votequorum, trio.open_nursery() as nursery:
+        async with Votequorum.initialize() as votequorum, trio.open_nursery() as nursery:
             await votequorum.qdevice_register("flips")
             await votequorum.trackstart()
             ring_id = (await cluster_status()).ring_id
@@ -494,7 +494,7 @@ async def test_watcher_uses_few_connections_and_requests(
     monkeypatch.setattr(follow, "ATTEMPT_TIMEOUTS", (math.inf,))
     monkeypatch.setitem(services.Reconnecting.__init__.__kwdefaults__, "limits", ())
     before = open_resources()
-    async with watch_quorum(patience=DEADLINE) as watcher, await Votequorum.initialize() as other:
+    async with watch_quorum(patience=DEADLINE) as watcher, Votequorum.initialize() as other:
         await other.getinfo()
         idle = open_resources().descriptors - before.descriptors
         await anext(watcher)
@@ -558,7 +558,7 @@ async def test_expected_votes_change_needs_few_requests(
     async with (
         simulated_cluster(16) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
-        await Votequorum.initialize(address=cluster.address(2)) as operator,
+        Votequorum.initialize(address=cluster.address(2)) as operator,
     ):
         await anext(watcher)
         monkeypatch.setattr(Connection, "_new_call", counted)

@@ -139,8 +139,8 @@ async def watch(*nodes: Daemon) -> AsyncIterator[tuple[Watch, ...]]:
         watches = []
         for node in nodes:
             with node.namespace():
-                quorum = await stack.enter_async_context(await Quorum.initialize())
-                votequorum = await stack.enter_async_context(await Votequorum.initialize())
+                quorum = await stack.enter_async_context(Quorum.initialize())
+                votequorum = await stack.enter_async_context(Votequorum.initialize())
             await quorum.trackstart(TrackFlags.CHANGES_ONLY)
             watches.append(Watch(node, quorum, votequorum))
         yield tuple(watches)

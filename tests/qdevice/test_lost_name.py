@@ -36,7 +36,7 @@ def node(pair):
 
 
 async def lose_name(node):
-    async with await Votequorum.initialize() as handle:
+    async with Votequorum.initialize() as handle:
         await handle._call(Call(wire.QDEVICE_UPDATE, wire.STATUS_RESPONSE, oldname="device", newname=""))
     await eventually_async(lambda: node.info()["qdevice_name"] == b"")
 
@@ -57,7 +57,7 @@ async def test_device_withdraws_without_its_name(node, polls_again):
                     await device.cast(True)
         assert device.left_behind == ()
         await until_unregistered(node)
-        async with await Cmap.initialize() as cmap:
+        async with Cmap.initialize() as cmap:
             assert await cmap.get("runtime.votequorum.qdevice_master_wins") == 0
 
 

@@ -217,7 +217,7 @@ from votequorum_ipc.testing import simulated_cluster
 async def main():
     for transport in ("shm", "socket"):
         async with simulated_cluster(1, transport=transport) as cluster:
-            async with await Votequorum.initialize(address=cluster.address(1)) as handle:
+            async with Votequorum.initialize(address=cluster.address(1)) as handle:
                 print(transport, (await handle.getinfo()).node_id)
 
 trio.run(main)

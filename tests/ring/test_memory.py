@@ -104,7 +104,7 @@ async def victim(
     transport, name = file
     daemon = start_daemon(Config(transport=transport))  # type: ignore[arg-type]
     with daemon.namespace(), assert_no_leaks():
-        async with await Votequorum.initialize() as handle:
+        async with Votequorum.initialize() as handle:
             await handle.getinfo()
             [directory] = daemon.connections()
             yield daemon, handle, directory / name
@@ -141,7 +141,7 @@ from votequorum_ipc import CsError, Votequorum
 async def main():
     before = len(os.listdir("/proc/self/fd"))
     try:
-        async with await Votequorum.initialize() as handle:
+        async with Votequorum.initialize() as handle:
             print("node", (await handle.getinfo()).node_id)
     except CsError as error:
         after = len(os.listdir("/proc/self/fd"))

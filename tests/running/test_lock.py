@@ -188,7 +188,7 @@ async def test_lock_is_lost_if_config_becomes_unsafe(
     async def unsafe(*_: object) -> Settings:
         return Settings(Terms(lease=DEADLINE, stop_within=0.1), "unsafe")
 
-    async with aclosing(LockPermit("reloaded", stop_within=0.1)) as permit, await Cfg.initialize() as cfg:
+    async with aclosing(LockPermit("reloaded", stop_within=0.1)) as permit, Cfg.initialize() as cfg:
         while (await permit.next_permission()).deadline is None:
             pass
         monkeypatch.setattr(lock, "read_settings", unsafe)
@@ -217,7 +217,7 @@ async def test_lock_survives_reload_without_reconnecting(
 
 async def test_lock_is_acquired_despite_dead_member(shm_daemon: Daemon, instant_lock: None) -> None:
     """corosync may keep listing a member that is gone. It sends no messages, so it delays no one."""
-    async with await Cpg.initialize() as ghost, aclosing(LockPermit("house", stop_within=0.1)) as permit:
+    async with Cpg.initialize() as ghost, aclosing(LockPermit("house", stop_within=0.1)) as permit:
         ghost._pid = 1  # Pretend to be another process.
         await ghost.join("votequorum-ipc:house")
         with trio.fail_after(DEADLINE):

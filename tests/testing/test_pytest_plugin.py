@@ -45,7 +45,7 @@ from votequorum_ipc import Votequorum
 
 async def test_async(simulated_cluster_in_thread):
     with simulated_cluster_in_thread(nodes=3) as cluster:
-        async with await Votequorum.initialize(address=cluster.address(1)) as vq:
+        async with Votequorum.initialize(address=cluster.address(1)) as vq:
             await vq.trackstart()
             await vq.next_event()
             assert (await vq.next_event()).quorate

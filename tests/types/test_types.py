@@ -54,7 +54,7 @@ def test_unknown_flag_bits_do_not_leak_memory(flags: type[OpenFlag]) -> None:
 
 async def test_bad_trackstart_flags_do_not_leak_simulator_memory() -> None:
     """A client that keeps sending new flag values must not grow the simulator's memory."""
-    async with simulated_cluster(1) as cluster, await Votequorum.initialize(address=cluster.address(1)) as vq:
+    async with simulated_cluster(1) as cluster, Votequorum.initialize(address=cluster.address(1)) as vq:
         await vq.trackstart(flags=TrackFlags.CURRENT)
         remembered = len(TrackFlags._value2member_map_)
         for number in UNKNOWN_FLAGS[:50]:

@@ -91,7 +91,7 @@ class Client:
     # --- calls ---
 
     async def _call(self) -> None:
-        async with await Votequorum.initialize() as votequorum, await Quorum.initialize() as quorum:
+        async with Votequorum.initialize() as votequorum, Quorum.initialize() as quorum:
             while True:
                 async with task_group() as group:
                     for _ in range(random.randrange(1, 6)):
@@ -125,7 +125,7 @@ class Client:
     # --- trackers ---
 
     async def _track(self) -> None:
-        async with await Quorum.initialize() as quorum:
+        async with Quorum.initialize() as quorum:
             history: list[Any] = []
             since = time.time()
             end_reason = "closed"
@@ -204,7 +204,7 @@ class Client:
     # --- a quorum device ---
 
     async def _run_device(self) -> None:
-        async with await Votequorum.initialize() as votequorum:
+        async with Votequorum.initialize() as votequorum:
             await votequorum.qdevice_register(DEVICE)
             await votequorum.trackstart(flags=TrackFlags.CHANGES)
             ring_id = None

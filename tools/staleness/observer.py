@@ -87,8 +87,8 @@ async def observe(daemon: Daemon) -> AsyncIterator[Observer]:
     """Observe a node for the duration of the block."""
     async with contextlib.AsyncExitStack() as stack:
         with daemon.namespace():
-            quorum = await stack.enter_async_context(await Quorum.initialize())
-            votequorum = await stack.enter_async_context(await Votequorum.initialize())
+            quorum = await stack.enter_async_context(Quorum.initialize())
+            votequorum = await stack.enter_async_context(Votequorum.initialize())
         observer = Observer(daemon.nodeid, quorum, votequorum)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(observer.listen)

@@ -16,7 +16,7 @@ Scenario = Callable[[str | None], Awaitable[None]]
 
 async def calls(address: str | None) -> None:
     """Connect, make a call, start tracking, receive two events, call `fileno`, stop tracking and finalize."""
-    async with await Votequorum.initialize(address=address) as handle:
+    async with Votequorum.initialize(address=address) as handle:
         await handle.getinfo()
         await handle.trackstart()
         await handle.next_event()
@@ -27,7 +27,7 @@ async def calls(address: str | None) -> None:
 
 async def keys(address: str | None) -> None:
     """Read the keys of cmap, one of which may need a larger buffer."""
-    async with await Cmap.initialize(address=address) as handle:
+    async with Cmap.initialize(address=address) as handle:
         for key in await handle.keys("nodelist."):
             await handle.get(key)
 
