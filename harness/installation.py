@@ -79,7 +79,9 @@ def description() -> str:
 def version() -> tuple[int, ...]:
     """The version as numbers, such as (3, 1, 7)."""
     found = _VERSION.search(description())
-    return tuple(map(int, found["numbers"].split("."))) if found else ()
+    if not found:
+        raise RuntimeError(f"no version in the output of `{program()} -v`: {description()!r}")
+    return tuple(map(int, found["numbers"].split(".")))
 
 
 def version_text() -> str:

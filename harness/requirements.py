@@ -1,19 +1,18 @@
 """Checks whether this machine can run real daemons, and explains why if it can't.
 
-The last check actually creates a host. Containers vary so much in what they forbid that nothing else is
-reliable.
+The last check actually creates namespaces. Containers vary so much in what they forbid that nothing else is
+reliable. It uses the system's programs instead of `Host`, so that a bug in the harness can't cause a skip.
 """
 
 from __future__ import annotations
 
+import functools
 import os
 import shutil
-import tempfile
-from pathlib import Path
+import subprocess
 
 from . import installation
 from .cref.library import load
-from .host import Host
 from .leftovers import SHARED_MEMORY, reap
 from .pidfd import pidfd_open
 from .skipping import skip_unavailable
@@ -27,13 +26,14 @@ _PROGRAMS = {
     "mount": "mount",
     "nsenter": "util-linux",
     "setpriv": "util-linux",
+    "unshare": "util-linux",
 }
 
 
 def missing() -> str | None:
     """Return the reason why corosync can't be started on this machine, or None if it can."""
     installation.put_on_path()
-    return _program() or _library() or _privileges() or _kernel() or _shared_memory() or _host()
+    return _program() or _library() or _privileges() or _kernel() or _shared_memory() or _namespaces()
 
 
 def require_corosync() -> None:
@@ -41,6 +41,12 @@ def require_corosync() -> None:
     if reason := missing():
         skip_unavailable(reason)
     reap()
+
+
+def require_bridges() -> None:
+    """Skip the current test unless the kernel has the bridges and veth pairs that connect hosts."""
+    if error := _error_in_namespaces("ip link add type bridge && ip link add type veth"):
+        skip_unavailable(f"cannot build a network between hosts: {error}")
 
 
 def _privileges() -> str | None:
@@ -79,10 +85,17 @@ def _shared_memory() -> str | None:
     return None
 
 
-def _host() -> str | None:
-    with tempfile.TemporaryDirectory() as directory:
-        try:
-            Host(Path(directory)).close()
-        except (OSError, RuntimeError) as error:
-            return f"{_NO_NAMESPACES} ({error})"
+def _namespaces() -> str | None:
+    if error := _error_in_namespaces("ip link set lo up && mount -t tmpfs tmpfs /run"):
+        return f"{_NO_NAMESPACES} ({error})"
+    return None
+
+
+@functools.cache
+def _error_in_namespaces(script: str) -> str | None:
+    """Run a shell script in new network and mount namespaces. Return its error message if it fails."""
+    command = ["unshare", "--net", "--mount", "sh", "-c", script]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    if done.returncode:
+        return done.stderr.strip() or f"exit status {done.returncode}"
     return None

@@ -56,7 +56,7 @@ def require_python_in_user_namespace() -> None:
 
     Root loses its access to other users' files there, so this also fails in another user's private checkout.
     """
-    command = ["unshare", "--user", "--map-root-user", sys.executable, "-c", "import votequorum_ipc"]
+    command = ["unshare", "--user", "--map-root-user", sys.executable, "-c", f"open({__file__!r})"]
     if subprocess.run(command, capture_output=True, check=False).returncode:
         import pytest
 

@@ -62,8 +62,7 @@ from harness.daemon import Daemon, one_node
 from harness.host import Host
 from harness.pool import DaemonPool
 from harness.simulator import SimulatedDaemon, SimulatorPool
-from harness.skipping import require_real_root, skip_unavailable, write_summary
-from harness.switch import SwitchError
+from harness.skipping import require_real_root, write_summary
 from harness.waiting import DEADLINE
 from votequorum_ipc.daemon.server import TRANSPORTS
 from votequorum_ipc.testing import (
@@ -213,14 +212,6 @@ def daemon_pool(real_corosync: None, tmp_path_factory: pytest.TempPathFactory) -
     """The daemons that tests share."""
     with DaemonPool(lambda name: tmp_path_factory.mktemp(name)) as pool:
         yield pool
-
-
-def _unless_unbuildable(build: Callable[[], Cluster]) -> Cluster:
-    """Build a cluster, or skip the test if the kernel doesn't support bridges or veth pairs."""
-    try:
-        return build()
-    except SwitchError as error:
-        skip_unavailable(f"cannot build a network between hosts: {error}")
 
 
 def _visited(
@@ -385,17 +376,18 @@ def host(real_corosync: None, tmp_path: Path) -> Iterator[Host]:
 @pytest.fixture
 def cluster3(daemon_pool: DaemonPool) -> Cluster:
     """Three nodes in one quorate membership. A test enters a node's namespace to connect to it."""
-    return _unless_unbuildable(daemon_pool.cluster3)
+    requirements.require_bridges()
+    return daemon_pool.cluster3()
 
 
 @pytest.fixture
 def start_cluster(real_corosync: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[StartCluster]:
     """A function that starts a cluster and waits for all nodes to join. It is stopped after the test."""
+    requirements.require_bridges()
     with contextlib.ExitStack() as clusters:
 
         def start(config: Config) -> Cluster:
-            whole = real_cluster(config, tmp_path_factory.mktemp("cluster"))
-            return _unless_unbuildable(lambda: clusters.enter_context(whole))
+            return clusters.enter_context(real_cluster(config, tmp_path_factory.mktemp("cluster")))
 
         yield start
 

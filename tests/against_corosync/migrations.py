@@ -16,8 +16,8 @@ from harness.config import Config
 from harness.cref import CS_OK, CCpg
 from harness.daemon import Daemon
 from harness.host import Host
-from harness.skipping import skip_unavailable
-from harness.switch import Switch, SwitchError
+from harness.requirements import require_bridges
+from harness.switch import Switch
 from harness.waiting import eventually
 from tests.qdevice.support import require_program
 from votequorum_ipc.blocking import Votequorum
@@ -252,6 +252,7 @@ def real_machines(tmp_path):
     """Connect the machines to a switch, and yield their operator. corosync isn't started yet."""
     if installation.demands_encryption():
         pytest.skip("the plans are for corosync 3.1, which supports udpu and unencrypted knet")
+    require_bridges()
     with ExitStack() as stack:
         hosts = {}
         for name in (*MACHINES, "switch"):
@@ -259,10 +260,7 @@ def real_machines(tmp_path):
         for machine in MACHINES:
             hosts[machine] = Host(tmp_path / str(machine))
             stack.callback(hosts[machine].close)
-        try:
-            switch = Switch(tmp_path / "switch", hosts)
-        except SwitchError as error:
-            skip_unavailable(f"cannot build a network between hosts: {error}")
+        switch = Switch(tmp_path / "switch", hosts)
         stack.callback(switch.close)
         daemons = {}
         for machine, host in hosts.items():

@@ -203,8 +203,10 @@ async def test_busy_daemon_refuses_connection(host, tmp_path):
     if shutil.which("tc") is None:
         pytest.skip("tc is not installed")
     # A queue without capacity drops the token, so corosync never completes its first membership.
-    if host.run(["tc", "qdisc", "add", "dev", "lo", "root", "pfifo", "limit", "0"]).returncode:
+    added = host.run(["tc", "qdisc", "add", "dev", "lo", "root", "pfifo", "limit", "0"])
+    if "qdisc kind is unknown" in added.stderr or "not supported" in added.stderr:
         pytest.skip("the kernel has no pfifo queueing discipline")
+    assert added.returncode == 0, added.stderr
     daemon = Daemon(host, Config(), tmp_path)
     daemon.start()
     try:

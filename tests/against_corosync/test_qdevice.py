@@ -21,10 +21,11 @@ from harness.config import Config, Device, Node
 from harness.daemon import Daemon
 from harness.host import ROOT, Host
 from harness.markdown import code_blocks
+from harness.requirements import require_bridges
 from harness.switch import address
 from harness.waiting import DEADLINE, eventually, eventually_async
 from tests.cli.command import votequorum_ipc
-from tests.conftest import StartCluster, StartDaemon, _unless_unbuildable
+from tests.conftest import StartCluster, StartDaemon
 from tests.qdevice.support import (
     ALIVE,
     CAST,
@@ -80,10 +81,10 @@ SLACK = 3.0
 
 @pytest.fixture(scope="module")
 def shared_pair(real_corosync: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with contextlib.ExitStack() as stack:
-        config = Config(nodes=(Node(1), Node(2)), device=device(LONG_TIMEOUT))
-        whole = cluster(config, tmp_path_factory.mktemp("pair"))
-        yield _unless_unbuildable(lambda: stack.enter_context(whole))
+    require_bridges()
+    config = Config(nodes=(Node(1), Node(2)), device=device(LONG_TIMEOUT))
+    with cluster(config, tmp_path_factory.mktemp("pair")) as pair:
+        yield pair
 
 
 @pytest.fixture

@@ -167,7 +167,7 @@ def tshark_with_lua(tmp_path_factory):
     script = tmp_path_factory.mktemp("lua") / "probe.lua"
     script.write_text('print("the script ran")')
     argv = ["tshark", "-X", f"lua_script:{script}", "-r", DIRECTORY / "quorumtool.pcap.gz", "-c", "1"]
-    done = subprocess.run(argv, capture_output=True, text=True, check=False)
+    done = subprocess.run(argv, capture_output=True, text=True, check=True)
     if "the script ran" not in done.stdout:
         pytest.skip("this tshark does not run Lua scripts for this user")
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import bz2
-import shutil
 import signal
 import subprocess
 import sys
@@ -13,6 +12,7 @@ from unittest import mock
 import pytest
 
 from harness import leftovers
+from harness.compiler import require_gcc
 from harness.host import ROOT
 from harness.markdown import code_blocks
 from harness.waiting import eventually
@@ -30,8 +30,7 @@ BYTES_PER_RULE = 240
 @pytest.fixture
 def start_usbguard(host, tmp_path):
     """A function that starts a stand-in for USBGuard, with a policy of some number of rules."""
-    if not shutil.which("gcc") or not Path("/usr/include/qb/qbipcs.h").exists():
-        pytest.skip("gcc or libqb-dev is not installed")
+    require_gcc("qb")
     program, log = tmp_path / "large_events", tmp_path / "log"
     subprocess.run(["gcc", Path(__file__).with_name("large_events.c"), "-lqb", "-o", program], check=True)
     log.touch()

@@ -1,20 +1,16 @@
 """C programs with planted bugs, compiled once, and the settings of their sanitizers."""
 
-import shutil
-import subprocess
-
 import pytest
 
 from fuzz import planted
+from harness.compiler import require_gcc, require_sanitizers
 
 
 def compiled(name, directory):
-    if not shutil.which("gcc"):
-        pytest.skip("gcc is not installed")
-    try:
-        return planted.Program.load(planted.DIRECTORY / "first", name).build(directory)
-    except subprocess.CalledProcessError:
-        pytest.skip("libqb-dev, libvotequorum-dev or gcc's sanitizers are not installed")
+    program = planted.Program.load(planted.DIRECTORY / "first", name)
+    require_gcc(*program.libraries)
+    require_sanitizers()
+    return program.build(directory)
 
 
 @pytest.fixture(scope="session")

@@ -15,6 +15,7 @@ from hypothesis import Phase, assume, example, given, settings
 from hypothesis import strategies as st
 from hypothesis.errors import FlakyFailure
 
+from harness.compiler import require_gcc, require_leak_sanitizer, require_sanitizers
 from harness.config import Config
 from harness.installation import program
 from harness.waiting import DEADLINE
@@ -46,26 +47,21 @@ few = settings(
 
 
 @pytest.fixture(scope="session")
-def build(c_server, tmp_path_factory):
+def build(tmp_path_factory):
+    require_gcc("qb")
+
     @functools.cache
     def compiled(sanitizer):
         path = tmp_path_factory.mktemp("workers") / "workers"
-        options = [f"-fsanitize={sanitizer}"] if sanitizer else []
+        options = []
+        if sanitizer:
+            require_sanitizers(sanitizer)
+            options.append(f"-fsanitize={sanitizer}")
         source = Path(__file__).parent / "own" / "workers.c"
-        if sanitizer == TSAN and not runs_with(options, path):
-            return None
         subprocess.run(["gcc", "-g", "-pthread", *options, "-o", path, source, "-lqb"], check=True)
         return str(path)
 
     return compiled
-
-
-def runs_with(options, path):
-    """ThreadSanitizer is missing on some architectures, and fails to start on some kernels."""
-    build = ["gcc", *options, "-o", path, "-xc", "-"]
-    if subprocess.run(build, input=b"int main(void) { return 0; }", check=False).returncode:
-        return False
-    return all(subprocess.run([path], check=False).returncode == 0 for _ in range(10))
 
 
 @pytest.fixture
@@ -79,8 +75,6 @@ def server(build, monkeypatch):
     monkeypatch.setattr(time_limits, "LONG_GRACE", time_limits.SHORT_GRACE)
 
     def command(bug="none", *, worker="thread", stop="0", sanitizer=ASAN):
-        if build(sanitizer) is None:
-            pytest.skip("ThreadSanitizer does not work on this machine")
         return [build(sanitizer), NAME, worker, bug, stop]
 
     return command
@@ -467,21 +461,21 @@ def test_server_that_starts_only_once(server, tmp_path):
 
 
 def test_memory_leaks_are_opt_in(server, shown, monkeypatch):
+    require_leak_sanitizer()
     command = server("memory-leak", worker="none")
     check_server(command, ADDRESS, HOSTILE)
     monkeypatch.setenv("ASAN_OPTIONS", "symbolize=0:detect_leaks=1")
     check_server(command, ADDRESS, HARMLESS)
-    if shown:
-        pytest.skip("LeakSanitizer does not work on this machine")
+    assert not shown
     assert "LeakSanitizer: detected memory leaks" in report_of(command)
 
 
 def test_usual_leak_hides_no_crash(server, shown, monkeypatch):
+    require_leak_sanitizer()
     monkeypatch.setenv("ASAN_OPTIONS", "symbolize=0:detect_leaks=1")
     command = server("double-free", worker="none", stop="leak")
     check_server(command, ADDRESS, HARMLESS)
-    if not any("LeakSanitizer reported" in str(warning.message) for warning in shown):
-        pytest.skip("LeakSanitizer does not work on this machine")
+    assert any("LeakSanitizer reported" in str(warning.message) for warning in shown)
     assert "attempting double-free" in report_of(command)
     assert "memory leaks are not checked" in str(shown[0].message)
 

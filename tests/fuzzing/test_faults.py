@@ -1,7 +1,6 @@
 """Test the healthy server and its faults, mostly against corosync's C libraries."""
 
 import random
-import shutil
 import subprocess
 import sys
 
@@ -9,6 +8,7 @@ import construct as c
 import pytest
 from hypothesis import Phase, find, given, settings
 
+from harness.compiler import require_gcc, require_sanitizers
 from tests.support import both_transports
 from votequorum_ipc import ipc, wire
 from votequorum_ipc.fuzzing import check_client, hostile_server
@@ -20,12 +20,12 @@ SOURCE = __file__.replace("test_faults.py", "own/all_services.c")
 
 @pytest.fixture(scope="module")
 def executable(tmp_path_factory):
+    libraries = ["votequorum", "quorum", "cmap", "cpg", "cfg"]
+    require_gcc(*libraries)
+    require_sanitizers()
     path = tmp_path_factory.mktemp("faults") / "client"
-    libraries = ["-lvotequorum", "-lquorum", "-lcmap", "-lcpg", "-lcfg"]
-    if not shutil.which("gcc"):
-        pytest.skip("gcc is not installed")
-    if subprocess.call(["gcc", "-fsanitize=address,undefined", "-o", path, SOURCE, *libraries]):
-        pytest.skip("corosync's headers or gcc's sanitizers are not installed")
+    link_options = [f"-l{library}" for library in libraries]
+    subprocess.run(["gcc", "-fsanitize=address,undefined", "-o", path, SOURCE, *link_options], check=True)
     return path
 
 

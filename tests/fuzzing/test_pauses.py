@@ -2,7 +2,6 @@
 
 import functools
 import math
-import shutil
 import subprocess
 import sys
 import warnings
@@ -13,6 +12,7 @@ from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
 from fuzz import planted
+from harness.compiler import require_gcc
 from votequorum_ipc.fuzzing import ProgramFailed, check_client
 from votequorum_ipc.fuzzing._check_client import against_hostile_server, pauses
 from votequorum_ipc.fuzzing._programs.memory import process_memory
@@ -29,9 +29,9 @@ MANY_VOTES = ServerScript(
 
 @pytest.fixture(scope="module")
 def executable(tmp_path_factory):
+    require_gcc("votequorum")
     path = tmp_path_factory.mktemp("pauses") / "client"
-    if not shutil.which("gcc") or subprocess.call(["gcc", "-o", path, SOURCE, "-lvotequorum"]):
-        pytest.skip("gcc or libvotequorum-dev is not installed")
+    subprocess.run(["gcc", "-o", path, SOURCE, "-lvotequorum"], check=True)
     return path
 
 

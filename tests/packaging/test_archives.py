@@ -58,7 +58,7 @@ def tracked() -> set[str]:
         pytest.skip("git is not installed")
     listed = subprocess.run(["git", "ls-files", "-z"], cwd=ROOT, capture_output=True, check=False)
     if listed.returncode:
-        pytest.skip("this is not a git checkout")
+        pytest.skip(f"git cannot list the files: {listed.stderr.decode().strip()}")
     return {name for name in listed.stdout.decode().split("\0") if (ROOT / name).is_file()}
 
 
@@ -74,9 +74,10 @@ def test_sdist_has_all_tracked_files(archives: Path, tracked: set[str]) -> None:
 
 
 def names_of_findings() -> set[str]:
-    names = {*findings("shm"), *findings("socket")}
-    if not names:
+    if not (ROOT / "fuzz/findings/README.md").exists():
         pytest.skip("the reproducers in fuzz/findings are not part of source archives")
+    names = {*findings("shm"), *findings("socket")}
+    assert names
     return names
 
 

@@ -175,8 +175,6 @@ def test_tracer_reports_invalid_ring_buffer_files(damage):
 @pytest.mark.real_root
 def test_shm_files_forged_by_another_user_are_ignored():
     """A user must not be able to forge traffic that is attributed to another user."""
-    if os.geteuid():
-        skip_unavailable("only root can give a directory to another user")
     with FakeConnection() as invented, FakeConnection("cmap") as real:
         os.chown(invented.directory, NOBODY, NOBODY)
         with Tracer(os.getpid()) as tracer:
