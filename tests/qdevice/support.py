@@ -6,16 +6,19 @@ import contextlib
 import datetime
 import re
 import shutil
-from collections.abc import AsyncIterator, Callable
+import socket
+import subprocess
+from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import trio
 
 from harness.daemon import Daemon
 from harness.skipping import skip_unavailable
-from harness.waiting import DEADLINE
+from harness.waiting import DEADLINE, eventually
 from votequorum_ipc import InfoFlags, NodeInfo, Quorum, QuorumV1Notification, TrackFlags, Votequorum
 from votequorum_ipc.qdevice import QuorumDevice, View, Vote, run_qdevice
 
@@ -25,6 +28,8 @@ CAST = InfoFlags.QDEVICE_CAST_VOTE
 REGISTERED = InfoFlags.QDEVICE_REGISTERED
 MASTER_WINS = InfoFlags.QDEVICE_MASTER_WINS
 
+REDIS_PASSWORD = "made-up"
+
 _STAMP = re.compile(r"^(\w{3} \d{2} \d{2}:\d{2}:\d{2}\.\d{3})")
 
 
@@ -32,6 +37,29 @@ def require_program(program: str, package: str) -> None:
     """Skip unless a program is installed, or fail if REQUIRE_COROSYNC=1."""
     if shutil.which(program) is None:
         skip_unavailable(f"{program} is not installed (Debian's package {package})")
+
+
+@contextlib.contextmanager
+def redis_server(directory: Path, settings: list[str], address: str = "127.0.0.1") -> Iterator[int]:
+    """Start a Redis server, yield its port, and then kill it."""
+    require_program("redis-server", "redis-server")
+    with socket.create_server((address, 0)) as probe:
+        port: int = probe.getsockname()[1]
+    options = ["--port", str(port), "--bind", address, "--dir", str(directory), *settings]
+    with subprocess.Popen(["redis-server", *options], stdout=subprocess.DEVNULL) as server:
+
+        def answers() -> bool:
+            with contextlib.suppress(OSError), socket.create_connection((address, port), 1) as connection:
+                connection.sendall(f"AUTH {REDIS_PASSWORD}\r\nPING\r\n".encode())
+                with connection.makefile("rb") as replies:
+                    return replies.readline().startswith(b"-DENIED") or replies.readline() == b"+PONG\r\n"
+            return False
+
+        try:
+            eventually(answers, otherwise="redis-server answers")
+            yield port
+        finally:
+            server.kill()
 
 
 async def yes(_: View) -> bool:

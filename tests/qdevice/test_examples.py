@@ -14,14 +14,13 @@ import subprocess
 import sys
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 import trio
-import trio.testing
 
 from examples.qdevice import redis_lease
 from examples.qdevice.http_endpoint import Endpoint
@@ -29,28 +28,19 @@ from examples.qdevice.ping_gateway import ping_gateway
 from examples.qdevice.redis_lease import RedisStore, encode_command
 from harness.host import ROOT, Host
 from harness.waiting import DEADLINE, eventually, eventually_async
-from votequorum_ipc import InfoFlags, RingId, Timeout
+from votequorum_ipc import InfoFlags, RingId
 from votequorum_ipc.blocking import Votequorum as BlockingVotequorum
 from votequorum_ipc.cluster import DeviceConfig
-from votequorum_ipc.qdevice import Ballot, Lease, LeaseDirectory, View, Vote, run_qdevice
+from votequorum_ipc.qdevice import Ballot, Lease, View, Vote, run_qdevice
 from votequorum_ipc.testing import SimulatedCluster, simulated_cluster, simulated_cluster_in_thread
 
-from .support import ALIVE, CAST, REGISTERED, require_program
-
-LeaseFactory = Callable[..., Lease]
-
-PASSWORD = "made-up"
+from .support import ALIVE, CAST, REDIS_PASSWORD, REGISTERED, redis_server, require_program
 
 
 @pytest.fixture(autouse=True)
-def lease_time(monkeypatch: pytest.MonkeyPatch) -> Callable[[float], None]:
-    """Stop the clock of all leases, and return a function that advances it.
-
-    A store must respond within one second, which a busy machine can't guarantee.
-    """
-    clock = trio.testing.MockClock()
-    monkeypatch.setattr("votequorum_ipc.qdevice.lease.steady_time", clock.current_time)
-    return clock.jump
+def stopped_lease_clock(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A store must respond within one second, which a busy machine can't guarantee."""
+    monkeypatch.setattr("votequorum_ipc.qdevice.lease.steady_time", lambda: 0.0)
 
 
 @pytest.fixture(autouse=True)
@@ -61,15 +51,6 @@ def without_fsync(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def view(node: int, *members: int) -> View:
     return View(RingId(1, 4), members or (node,), node, True, 3, 2, trio.current_time(), vote_life=42.0)
-
-
-@pytest.fixture(params=["directory", pytest.param("redis", marks=pytest.mark.extended)])
-def leases(request: pytest.FixtureRequest, tmp_path: Path) -> LeaseFactory:
-    """Return a factory for `Lease` objects that all share one store."""
-    if request.param == "directory":
-        return partial(Lease, tmp_path)
-    port = request.getfixturevalue("redis")
-    return lambda **options: Lease(RedisStore("127.0.0.1", port), **options)
 
 
 # --- witnesses ---
@@ -109,36 +90,6 @@ def witness() -> Iterator[Service]:
         thread.join()
 
 
-@contextlib.contextmanager
-def redis_server(directory: Path, settings: list[str], address: str = "127.0.0.1") -> Iterator[int]:
-    """Start a Redis server, yield its port, and then kill it."""
-    require_program("redis-server", "redis-server")
-    with socket.create_server((address, 0)) as probe:
-        port: int = probe.getsockname()[1]
-    options = ["--port", str(port), "--bind", address, "--dir", str(directory), *settings]
-    with subprocess.Popen(["redis-server", *options], stdout=subprocess.DEVNULL) as server:
-
-        def answers() -> bool:
-            with contextlib.suppress(OSError), socket.create_connection((address, port), 1) as connection:
-                connection.sendall(f"AUTH {PASSWORD}\r\nPING\r\n".encode())
-                with connection.makefile("rb") as replies:
-                    return replies.readline().startswith(b"-DENIED") or replies.readline() == b"+PONG\r\n"
-            return False
-
-        try:
-            eventually(answers, otherwise="redis-server answers")
-            yield port
-        finally:
-            server.kill()
-
-
-@pytest.fixture
-def redis(tmp_path: Path) -> Iterator[int]:
-    """The port of a Redis server that doesn't use the disk."""
-    with redis_server(tmp_path, ["--save", ""]) as port:
-        yield port
-
-
 # --- individual callbacks ---
 
 
@@ -168,115 +119,6 @@ async def test_http_vote_example_raises_for_a_bad_url() -> None:
         Endpoint("file:///etc/passwd")
 
 
-async def test_only_partition_with_lease_gets_vote(leases: LeaseFactory) -> None:
-    first, second, third = (leases() for _ in range(3))
-    assert await first(view(1, 1, 2))
-    assert await second(view(2, 1, 2))
-    assert second.reason == "node 1 holds the lease"
-    assert not await second(view(2, 2, 3))
-    assert not await third(view(3, 2, 3))
-    assert third.reason == "the lease is held by node 1, which is not in this partition"
-    assert await first(view(1))
-
-
-async def test_unrenewed_lease_is_taken_over(leases: LeaseFactory, lease_time) -> None:
-    async def take_over(lease: Lease, node: int) -> None:
-        assert not await lease(view(node))
-        lease_time(10.5)  # The holder has been silent for too long.
-        assert not await lease(view(node))
-        lease_time(42)  # Its votes have expired.
-        assert await lease(view(node))
-
-    first, second = leases(), leases()
-    assert await first(view(1))
-    await take_over(second, 2)
-    assert not await first(view(1))
-    # Now the first node waits, and gets the lease back.
-    await take_over(first, 1)
-    assert not await second(view(2))
-
-
-async def test_new_lease_holder_waits_before_voting(leases: LeaseFactory, lease_time) -> None:
-    """A new holder must not vote until the previous holder's votes have expired."""
-    first, second = leases(), leases(silence=0.0)
-    assert await first(view(1))
-    assert not await second(view(2))  # The first call only reads the record.
-    lease_time(0.5)
-    assert not await second(view(2))  # The record hasn't changed, so this call takes over.
-    assert second.reason.startswith("node 2 holds the lease, but the previous holder's votes may take")
-    assert not await first(view(1))
-    # Restarting the holder's process must not cut its waiting time short.
-    assert not await leases()(view(2))
-
-
-async def test_lease_race_has_one_winner(leases: LeaseFactory) -> None:
-    answers: dict[int, bool] = {}
-
-    async def ask(node: int) -> None:
-        answers[node] = await leases()(view(node))
-
-    async with trio.open_nursery() as nursery:
-        for node in range(1, 9):
-            nursery.start_soon(ask, node)
-    assert sum(answers.values()) == 1
-
-
-async def test_slow_lease_storage_raises_timeout(lease_time) -> None:
-    class Slow:
-        async def read(self) -> tuple[int, bytes] | None:
-            lease_time(5)
-            return None
-
-        async def write(self, number: int, record: bytes) -> bool:
-            lease_time(5)
-            return True
-
-    with pytest.raises(Timeout, match="store took longer"):
-        await Lease(Slow())(view(1))
-
-
-async def test_holder_keeps_lease_after_outage(tmp_path: Path, lease_time) -> None:
-    """No partition had a majority, so nobody renewed the lease. A takeover would delay the vote."""
-    holder = Lease(tmp_path)
-    other = Lease(tmp_path)
-    assert await holder(view(1))
-    for _ in range(10):
-        lease_time(2)
-        assert not await holder(replace(view(1), _minority_reason="minority"))
-        assert not await other(replace(view(2), _minority_reason="minority"))
-    assert await other(view(2, 1, 2))
-    assert await holder(view(1, 1, 2))
-
-
-async def test_only_two_newest_lease_files_are_kept(tmp_path: Path) -> None:
-    lease = Lease(tmp_path)
-    for _ in range(5):
-        assert await lease(view(1))
-    assert [path.name for path in sorted(tmp_path.iterdir())] == ["lease.4", "lease.5"]
-    # Simulate a node that was suspended, and now writes a record with an old number.
-    assert not await LeaseDirectory(tmp_path).write(2, b"{}")
-    assert [path.name for path in sorted(tmp_path.iterdir())] == ["lease.4", "lease.5"]
-
-
-@pytest.mark.parametrize("text", ["{", "{}", "[]", '{"format": 2}'])
-async def test_corrupt_lease_file_raises_os_error(tmp_path: Path, text: str) -> None:
-    (tmp_path / "lease.7").write_text(text)
-    with pytest.raises(OSError, match=r"record 7 is invalid|unsupported lease format 2"):
-        await Lease(tmp_path)(view(1))
-
-
-async def test_lease_raises_if_its_file_is_a_broken_symlink(tmp_path: Path) -> None:
-    """A record that is listed but cannot be opened must not be retried forever."""
-    (tmp_path / "lease.7").symlink_to(tmp_path / "gone")
-    with trio.fail_after(DEADLINE), pytest.raises(FileNotFoundError):
-        await LeaseDirectory(tmp_path).read()
-
-
-async def test_lease_raises_if_directory_is_missing(tmp_path: Path) -> None:
-    with pytest.raises(FileNotFoundError):
-        await Lease(tmp_path / "gone")(view(1))
-
-
 @pytest.mark.parametrize("reply", [b"", b"-NOAUTH no\r\n", b"*1\r\n", b"*2\r\n:1\r\n", b"x" * 4096])
 async def test_invalid_redis_reply_raises(reply: bytes) -> None:
     async def serve(stream: trio.SocketStream) -> None:
@@ -295,18 +137,18 @@ def advised_settings() -> list[str]:
     """Return the options for the settings that the Redis example advises."""
     settings = []
     for name, value in re.findall(r"`([\w-]+) (\w+)`", redis_lease.__doc__):
-        settings += [f"--{name}", value.replace("PASSWORD", PASSWORD)]
+        settings += [f"--{name}", value.replace("PASSWORD", REDIS_PASSWORD)]
     return settings
 
 
 @pytest.mark.extended
 async def test_lease_survives_redis_crash(tmp_path: Path) -> None:
     with redis_server(tmp_path, advised_settings()) as port:
-        store = RedisStore("127.0.0.1", port, password=PASSWORD)
+        store = RedisStore("127.0.0.1", port, password=REDIS_PASSWORD)
         assert await Lease(store)(view(1))
         record = await store.read()
     with redis_server(tmp_path, advised_settings()) as port:
-        store = RedisStore("127.0.0.1", port, password=PASSWORD)
+        store = RedisStore("127.0.0.1", port, password=REDIS_PASSWORD)
         assert await store.read() == record
         assert not await Lease(store)(view(2))
 
@@ -317,11 +159,11 @@ async def test_lease_survives_full_redis(tmp_path: Path) -> None:
     cache = ["--maxmemory", "2mb", "--maxmemory-policy", "allkeys-random"]
     settings = [*cache, *advised_settings(), "--appendfsync", "no"]
     with redis_server(tmp_path, settings) as port:
-        store = RedisStore("127.0.0.1", port, password=PASSWORD)
+        store = RedisStore("127.0.0.1", port, password=REDIS_PASSWORD)
         assert await Lease(store)(view(1))
         record = await store.read()
         with socket.create_connection(("127.0.0.1", port)) as client, client.makefile("rb") as replies:
-            client.sendall(encode_command("AUTH", PASSWORD))
+            client.sendall(encode_command("AUTH", REDIS_PASSWORD))
             assert replies.readline() == b"+OK\r\n"
             for number in range(2000):
                 client.sendall(encode_command("SET", f"cached-{number}", "x" * 20_000))
@@ -337,14 +179,14 @@ async def test_redis_accepts_other_hosts(host: Host, tmp_path: Path, monkeypatch
         lease = redis_lease.redis_lease(f"192.0.2.1:{port}")
         with pytest.raises(OSError, match="DENIED"):
             await lease(view(1))
-    monkeypatch.setenv("REDIS_LEASE_PASSWORD", PASSWORD)
+    monkeypatch.setenv("REDIS_LEASE_PASSWORD", REDIS_PASSWORD)
     with redis_server(tmp_path, ["--protected-mode", "yes", *advised_settings()], "192.0.2.1") as port:
         assert await redis_lease.redis_lease(f"192.0.2.1:{port}")(view(1))
 
 
 @pytest.mark.extended
 async def test_wrong_redis_password_raises(tmp_path: Path) -> None:
-    with redis_server(tmp_path, ["--requirepass", PASSWORD]) as port:
+    with redis_server(tmp_path, ["--requirepass", REDIS_PASSWORD]) as port:
         store = RedisStore("127.0.0.1", port, password="mistyped")
         with pytest.raises(OSError, match="WRONGPASS") as caught:
             await store.read()

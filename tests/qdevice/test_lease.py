@@ -1,4 +1,4 @@
-"""When a `Lease` renews, takes over and votes. test_examples.py covers its real stores."""
+"""When a `Lease` renews, takes over and votes."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from unittest import mock
 import pytest
 import trio
 
+from examples.qdevice.redis_lease import RedisStore
 from votequorum_ipc import RingId, Timeout
 from votequorum_ipc.qdevice import Lease, Timeouts, View, run_qdevice
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster
@@ -74,6 +75,69 @@ async def holder(monkeypatch):
 @pytest.fixture
 async def other(holder):
     return Node(2, holder.store.records)
+
+
+@pytest.fixture(params=["directory", pytest.param("redis", marks=pytest.mark.extended)])
+def new_lease(request, mock_clock, tmp_path, monkeypatch):
+    """A function that creates a `Lease`. All of them share one real store."""
+    monkeypatch.setattr("votequorum_ipc.qdevice.lease.steady_time", mock_clock.current_time)
+    if request.param == "directory":
+        return partial(Lease, tmp_path)
+    port = request.getfixturevalue("redis")
+    return lambda **options: Lease(RedisStore("127.0.0.1", port), **options)
+
+
+async def test_only_partition_with_lease_gets_vote(new_lease):
+    first, second, third = (new_lease() for _ in range(3))
+    assert await first(view_of(1, members=(1, 2)))
+    assert await second(view_of(2, members=(1, 2)))
+    assert second.reason == "node 1 holds the lease"
+    assert not await second(view_of(2, members=(2, 3)))
+    assert not await third(view_of(3, members=(2, 3)))
+    assert third.reason == "the lease is held by node 1, which is not in this partition"
+    assert await first(view_of(1))
+
+
+async def test_unrenewed_lease_is_taken_over(mock_clock, new_lease):
+    async def take_over(lease, node):
+        assert not await lease(view_of(node))
+        mock_clock.jump(10.5)  # The holder has been silent for too long.
+        assert not await lease(view_of(node))
+        mock_clock.jump(42)  # Its votes have expired.
+        assert await lease(view_of(node))
+
+    first, second = new_lease(), new_lease()
+    assert await first(view_of(1))
+    await take_over(second, 2)
+    assert not await first(view_of(1))
+    # Now the first node waits, and gets the lease back.
+    await take_over(first, 1)
+    assert not await second(view_of(2))
+
+
+async def test_new_lease_holder_waits_before_voting(mock_clock, new_lease):
+    """A new holder must not vote until the previous holder's votes have expired."""
+    first, second = new_lease(), new_lease(silence=0.0)
+    assert await first(view_of(1))
+    assert not await second(view_of(2))  # The first call only reads the record.
+    mock_clock.jump(0.5)
+    assert not await second(view_of(2))  # The record hasn't changed, so this call takes over.
+    assert second.reason.startswith("node 2 holds the lease, but the previous holder's votes may take")
+    assert not await first(view_of(1))
+    # Restarting the holder's process must not cut its waiting time short.
+    assert not await new_lease()(view_of(2))
+
+
+async def test_lease_race_has_one_winner(new_lease):
+    answers = {}
+
+    async def ask(node):
+        answers[node] = await new_lease()(view_of(node))
+
+    async with trio.open_nursery() as nursery:
+        for node in range(1, 9):
+            nursery.start_soon(ask, node)
+    assert sum(answers.values()) == 1
 
 
 @pytest.mark.parametrize(
@@ -231,6 +295,18 @@ async def test_unknown_format_raises(autojump_clock):
     store = Store({1: b'{"format": 2, "holder": 1, "since": 1, "age": 0}'})
     with pytest.raises(OSError, match="unsupported lease format 2"):
         await Lease(store)(view_of(1))
+
+
+@pytest.mark.parametrize("text", ["{", "{}", "[]"])
+async def test_corrupt_lease_file_raises_os_error(tmp_path, text):
+    (tmp_path / "lease.7").write_text(text)
+    with pytest.raises(OSError, match="record 7 is invalid"):
+        await Lease(tmp_path)(view_of(1))
+
+
+async def test_lease_raises_if_directory_is_missing(tmp_path):
+    with pytest.raises(FileNotFoundError):
+        await Lease(tmp_path / "gone")(view_of(1))
 
 
 async def test_minority_does_not_renew(autojump_clock, holder):

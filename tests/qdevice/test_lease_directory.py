@@ -9,6 +9,7 @@ import threading
 import pytest
 import trio
 
+from harness.waiting import DEADLINE
 from votequorum_ipc.qdevice import LeaseDirectory
 
 real_open = os.open
@@ -131,6 +132,13 @@ async def test_errors_name_the_directory(tmp_path, monkeypatch):
     with pytest.raises(PermissionError) as writing:
         await store.write(2, b"record")
     assert str(reading.value) == str(writing.value) == f"[Errno 13] Permission denied: '{tmp_path}'"
+
+
+async def test_lease_raises_if_its_file_is_a_broken_symlink(tmp_path):
+    """A record that is listed but cannot be opened must not be retried forever."""
+    (tmp_path / "lease.7").symlink_to(tmp_path / "gone")
+    with trio.fail_after(DEADLINE), pytest.raises(FileNotFoundError):
+        await LeaseDirectory(tmp_path).read()
 
 
 async def test_leftover_temporary_files(tmp_path):
