@@ -14,7 +14,7 @@ from fuzz.failures import path_of, replay
 from fuzz.runner import Report, fuzz, run_examples
 from fuzz.simulator import simulator_process
 from fuzz.target import Session, Target, find_targets
-from fuzz.targets.corosync import CorosyncFailed
+from fuzz.targets.corosync import Corosync, CorosyncFailed, failure_of
 from fuzz.targets.differential import MAX_VOTES, Disagreement
 from fuzz.targets.hostile_client import target_at
 from votequorum_ipc.strategies.calls import Call
@@ -39,6 +39,9 @@ def session(target: Target) -> Iterator[Session]:
 
 def run(target: Target, session: Session, seed: int, examples: int) -> None:
     """Run a target's cases. If corosync itself fails, that isn't our bug, so mark the test as xfail."""
+    if isinstance(session, Corosync):
+        with session.daemon.namespace():
+            assert failure_of(session.daemon) is None, "our probe fails without an attack"
     try:
         run_examples(replace(target, shrinks=not target.name.startswith("corosync")), session, examples, seed)
     except CorosyncFailed as failure:
