@@ -1,6 +1,6 @@
-"""Mutation testing for the modules that contain the core logic.
+"""Mutation testing for any module or folder of the package.
 
-  make mutants MODULES="ipc/waiting.py cluster/votes.py" SAMPLE=20 SEED=1
+  make mutants MODULES="ipc/waiting.py check/_verdicts" SAMPLE=20 SEED=1
 
 The tool parses a module, generates all of its mutants, and draws a seeded sample. For each mutant, it runs
 the module's tests on a copy of the source tree. A mutant is killed if a test fails. A surviving mutant needs
@@ -14,7 +14,10 @@ from an entry point of an installed package.
 Modules:
 
 operators   generates the mutants of a module
+exclusions  leaves out the code that sends signals or deletes files
 plan        lists the modules to mutate, and the tests for each
 running     runs pytest on a copy of the source tree
+sandbox     isolates that run in its own namespaces
+plugin      finds the tests that execute a line, so that they can run first
 report      summarizes the outcomes
 """

@@ -11,6 +11,7 @@ import ast
 from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 _COMPARISONS: Final[dict[type[ast.cmpop], tuple[type[ast.cmpop], ...]]] = {
@@ -51,14 +52,14 @@ class Mutant:
     original: str
     """The source code of the unchanged module."""
     position: int
-    """The index of the changed node, in the order of `_walk`."""
+    """The index of the changed node, in the order of `walk`."""
     change: Change
 
     @property
     def source(self) -> str:
         """The source code of the mutated module. It is built on demand, because that is slow."""
         tree = ast.parse(self.original)
-        target, _ = list(_walk(tree))[self.position]
+        target, _ = list(walk(tree))[self.position]
         changed = _Replace(target, self.change(target)).visit(tree)
         return ast.unparse(ast.fix_missing_locations(changed))
 
@@ -72,7 +73,7 @@ def mutants(source: str) -> list[Mutant]:
     """Return all mutants of a module in line order. Duplicate names get a numeric suffix."""
     found: list[Mutant] = []
     occurrences: Counter[tuple[str, str]] = Counter()
-    for number, (node, where) in enumerate(_walk(ast.parse(source))):
+    for number, (node, where) in enumerate(walk(ast.parse(source))):
         for change in _changes(node):
             what = f"`{_text(node)}` becomes `{_text(change(node))}`"
             occurrences[where, what] += 1
@@ -91,7 +92,7 @@ class _Replace(ast.NodeTransformer):
         return self._replacement if node is self._target else self.generic_visit(node)
 
 
-def _walk(node: ast.AST, where: str = "module") -> Iterator[tuple[ast.AST, str]]:
+def walk(node: ast.AST, where: str = "module") -> Iterator[tuple[ast.AST, str]]:
     """Yield each executable node with the name of its enclosing function or class."""
     for child in _children(node):
         inside = where
@@ -100,7 +101,7 @@ def _walk(node: ast.AST, where: str = "module") -> Iterator[tuple[ast.AST, str]]
                 continue
             inside = child.name if where == "module" else f"{where}.{child.name}"
         yield child, inside
-        yield from _walk(child, inside)
+        yield from walk(child, inside)
 
 
 def _children(node: ast.AST) -> Iterator[ast.AST]:
@@ -161,12 +162,22 @@ def _logic_changes(node: ast.AST) -> Iterator[Change]:
     if isinstance(node, ast.BoolOp):
         other = ast.Or() if isinstance(node.op, ast.And) else ast.And()
         yield lambda target: ast.BoolOp(other, target.values)  # type: ignore[attr-defined]
+        for index in range(len(node.values)):
+            yield partial(_without_operand, index)
     elif isinstance(node, ast.UnaryOp) and isinstance(node.op, ast.Not):
         yield lambda target: target.operand  # type: ignore[attr-defined]
     elif isinstance(node, ast.If | ast.While | ast.IfExp) and not isinstance(
         node.test, ast.Compare | ast.UnaryOp
     ):
         yield _negated
+
+
+def _without_operand(index: int, target: ast.AST) -> ast.AST:
+    assert isinstance(target, ast.BoolOp)
+    others = target.values[:index] + target.values[index + 1 :]
+    if len(others) == 1:
+        return others[0]
+    return ast.BoolOp(target.op, others)
 
 
 def _negated(target: ast.AST) -> ast.AST:

@@ -1,8 +1,10 @@
 """The modules to mutate, and the tests to run for each.
 
-Tests are found by name: `node/watch.py` is tested by `tests/node/test_watch*.py`. A private subpackage shares
-its parent's test directory. The smallest files run first, because pytest stops at the first failure.
-`_EXTRA_TESTS` lists the modules and their other tests.
+A module gets the tests of its folder: `check/_verdicts/proofs.py` is tested by `tests/check`. `_FOLDER_TESTS`
+lists the folders whose tests are elsewhere.
+
+The core modules in `_EXTRA_TESTS` have a narrower selection: the tests listed there, and those that match
+their name, such as `tests/node/test_watch*.py` for `node/watch.py`.
 """
 
 from __future__ import annotations
@@ -11,7 +13,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from .running import ROOT
+from .running import PACKAGE, ROOT
 
 _MODEL: Final = (
     "tests/cluster",
@@ -70,7 +72,6 @@ _EXTRA_TESTS: Final[Mapping[str, tuple[str, ...]]] = {
     "wire/text.py": ("tests/wire/test_values.py",),
     "wire/values.py": (),
     "ring/buffer.py": _RING,
-    "ring/files.py": _RING,
     "ring/memory.py": _RING,
     "ring/platform.py": _RING,
     "ring/semaphore.py": _RING,
@@ -107,4 +108,51 @@ def _matching_tests(module: str) -> list[str]:
 PLAN: Final[Mapping[str, tuple[str, ...]]] = {
     module: tuple(dict.fromkeys([*_matching_tests(module), *extra])) for module, extra in _EXTRA_TESTS.items()
 }
-"""Maps each module's path, relative to votequorum_ipc/, to its tests."""
+"""Maps each core module's path, relative to votequorum_ipc/, to its tests."""
+
+_FOLDER_TESTS: Final[Mapping[str, tuple[str, ...]]] = {
+    ".": ("test_*.py",),
+    "_compat": ("surface", "packaging"),
+    "_runtime": ("runtime", "ipc/test_backend.py"),
+    "_util": ("util",),
+    "cli/check": ("cli/check", "cli/test_check.py"),
+    "cli/health": ("cli/health", "cli/test_health*.py", "cli/test_links.py"),
+    "cli/monitor": ("cli/monitor", "cli/test_monitor.py"),
+    "cli/serve": ("cli/serve", "cli/test_serve.py"),
+    "cluster/corosync_conf": (
+        "cluster/corosync_conf",
+        "cluster/test_corosync_conf.py",
+        "against_corosync/test_conf_*.py",
+    ),
+    "daemon/services": (
+        "daemon",
+        "test_cfg.py",
+        "test_cmap.py",
+        "test_cpg*.py",
+        "test_*quorum.py",
+        "against_corosync/test_cmap_and_cfg.py",
+    ),
+    "dissect": ("dissect", "cli/test_decode.py", "cli/test_trace.py"),
+    "trace": ("trace", "cli/test_trace.py"),
+}
+"""Glob patterns, relative to tests/."""
+
+
+def modules_in(path: str) -> list[str]:
+    """Return the module at `path`, or all modules below it. Paths are relative to votequorum_ipc/."""
+    package = ROOT / PACKAGE
+    modules = (file.relative_to(package) for file in package.rglob("*.py"))
+    return sorted(str(module) for module in modules if module.is_relative_to(path))
+
+
+def default_tests(module: str) -> tuple[str, ...]:
+    """Return the tests of a core module, or else those of the nearest folder that has tests."""
+    if module in PLAN:
+        return PLAN[module]
+    for folder in map(str, Path(module).parents):
+        found = []
+        for pattern in _FOLDER_TESTS.get(folder, (folder,)):
+            found += sorted((ROOT / "tests").glob(pattern))
+        if found:
+            return tuple(str(path.relative_to(ROOT)) for path in found)
+    raise LookupError(f"no tests found for {module}")

@@ -1,30 +1,35 @@
-"""Runs pytest on a copy of the source tree, so that mutants never touch the working tree.
+"""Runs pytest in a sandbox, on a copy of the source tree, so that mutants never touch the working tree.
 
-The copy contains the files that git tracks. The tests first run without a mutant. That run must pass, and its
-duration determines the timeout. A mutant whose tests time out counts as killed.
+The copy contains the files that git doesn't ignore. The tests first run without a mutant. That run must pass.
+It determines the timeouts, and shows which tests execute each line. A mutant gets those tests first. If they
+pass, it gets all tests, because we don't see the lines that run in a subprocess or behind a cache.
+A mutant whose tests time out counts as killed.
 """
 
 from __future__ import annotations
 
-import contextlib
-import os
+import json
 import shutil
-import signal
 import subprocess
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from enum import Enum
+from importlib.util import cache_from_source
 from pathlib import Path
 from typing import Final
 
-from harness.leftovers import remove_files
+import pytest
 
-ROOT: Final = Path(__file__).resolve().parents[2]
+from . import sandbox
+from .operators import Mutant
+from .plugin import PROFILE_FILE, SELECTION_FILE
+from .sandbox import ROOT
+
 PACKAGE: Final = "votequorum_ipc"
 
-_TESTS_FAILED: Final = (1, 2)
-"""pytest's exit codes for failed tests, and for modules that cannot be imported."""
+_PYTEST: Final = (sys.executable, "-m", "pytest", "-xq", "-pno:cacheprovider", "-ptools.mutation.plugin")
 
 
 class Outcome(Enum):
@@ -35,65 +40,89 @@ class Outcome(Enum):
     SURVIVED = "survived"
 
 
+class BaselineError(Exception):
+    """The tests fail on the unmodified code, or the sandbox cannot be created."""
+
+
+@dataclass(frozen=True)
+class Baseline:
+    """The measurements from a run without a mutant. Durations are in seconds."""
+
+    tests: Sequence[str]
+    total_duration: float
+    durations: Mapping[str, float]
+    """The duration of each test."""
+    lines: Mapping[str, Mapping[str, list[str]]]
+    """The tests that execute each line, by file and line number."""
+
+    def likely_killers(self, module: str, line: int) -> list[str]:
+        """Return the tests that execute a line, or else any part of its module. The fastest come first."""
+        lines = self.lines[f"{PACKAGE}/{module}"]
+        tests = self.durations.keys() & lines.get(str(line), [])
+        if not tests:
+            tests = self.durations.keys() & set().union(*lines.values())
+        return sorted(tests, key=self.durations.__getitem__)
+
+
 class SourceCopy:
     """A temporary copy of the source tree."""
 
     def __init__(self, directory: Path) -> None:
         self._root = directory / "tree"
-        directory.chmod(0o755)  # some tests run as another user
-        listed = subprocess.run(["git", "ls-files", "-z"], cwd=ROOT, check=True, capture_output=True).stdout
+        command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
+        listed = subprocess.run(command, cwd=ROOT, check=True, capture_output=True).stdout
         for name in filter(None, listed.decode().split("\0")):
             if (ROOT / name).is_file():
                 target = self._root / name
                 target.parent.mkdir(parents=True, exist_ok=True)
                 shutil.copy2(ROOT / name, target)
 
-    def baseline(self, tests: Sequence[str]) -> float:
-        """Run the tests without a mutant, and return the duration in seconds.
+    def source(self, module: str) -> str:
+        """Return the unmodified source code of a module."""
+        return (self._root / PACKAGE / module).read_text()
 
-        Raises:
-            RuntimeError: If the tests fail.
-        """
+    def baseline(self, modules: Sequence[str], tests: Sequence[str]) -> Baseline:
+        """Run the tests without a mutant, or raise `BaselineError`. This also fills the bytecode caches."""
+        options = [f"--profile-lines={PACKAGE}/{module}" for module in modules]
         started_at = time.monotonic()
-        code = self._pytest(tests, None)
-        if code != 0:
-            raise RuntimeError(f"pytest {' '.join(tests)} exited with status {code} on the unmodified code")
-        return time.monotonic() - started_at
+        result = sandbox.run(["env", "PYTHONDONTWRITEBYTECODE=", *_PYTEST, *options, *tests], self._root)
+        if result.returncode != pytest.ExitCode.OK:
+            raise BaselineError(f"pytest {' '.join(tests)} failed on the unmodified code:\n{result.stdout}")
+        profile = json.loads((self._root / PROFILE_FILE).read_text())
+        return Baseline(tests, time.monotonic() - started_at, profile["durations"], profile["lines"])
 
-    def outcome(self, module: str, source: str, tests: Sequence[str], timeout: float) -> Outcome:
-        """Run the tests on a mutant, for at most `timeout` seconds."""
+    def outcome(self, module: str, mutant: Mutant, baseline: Baseline, *, quick: bool = False) -> Outcome:
+        """Run the tests on a mutant. With `quick`, only run its likely killers, if it has any."""
+        self._write(module, mutant.source)
+        try:
+            if likely := baseline.likely_killers(module, mutant.line):
+                (self._root / SELECTION_FILE).write_text(json.dumps(likely))
+                files = sorted({test.partition("::")[0] for test in likely})
+                outcome = self._pytest(["--selected", *files], baseline)
+                if quick or outcome is not Outcome.SURVIVED:
+                    return outcome
+            return self._pytest(baseline.tests, baseline)
+        finally:
+            self._write(module, mutant.original)
+
+    def _write(self, module: str, source: str) -> None:
         file = self._root / PACKAGE / module
-        original = file.read_text()
         file.write_text(source)
-        try:
-            code = self._pytest(tests, timeout)
-        finally:
-            file.write_text(original)
-        if code is None:
-            return Outcome.TIMED_OUT
-        if code not in (0, *_TESTS_FAILED):
-            raise RuntimeError(f"pytest exited with unexpected status {code}")
-        return Outcome.KILLED if code else Outcome.SURVIVED
+        # Python would reuse the bytecode of another mutant of the same size from the same second.
+        Path(cache_from_source(str(file))).unlink(missing_ok=True)
 
-    def _pytest(self, tests: Sequence[str], timeout: float | None) -> int | None:
-        """Run pytest and return its exit status, or None if it times out."""
-        argv = [sys.executable, "-B", "-m", "pytest", "-x", "-q", "-p", "no:cacheprovider", *tests]
-        environment = {**os.environ, "PYTHONPATH": str(self._root)}
-        process = subprocess.Popen(
-            argv,
-            cwd=self._root,
-            env=environment,
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.DEVNULL,
-            start_new_session=True,
-        )
+    def _pytest(self, arguments: Sequence[str], baseline: Baseline) -> Outcome:
+        test_timeout = _timeout(max(baseline.durations.values()))
+        command = [*_PYTEST, "--tb=no", f"--timeout={test_timeout}", "--timeout-method=thread", *arguments]
         try:
-            return process.wait(timeout)
+            result = sandbox.run(command, self._root, _timeout(baseline.total_duration))
         except subprocess.TimeoutExpired:
-            return None
-        finally:
-            # This also kills processes that a test left running.
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)
-            process.wait()
-            remove_files(process.pid)  # left by simulators if the run timed out
+            return Outcome.TIMED_OUT
+        # No test is collected if the ids of the selected tests vary between runs.
+        if result.returncode in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED):
+            return Outcome.SURVIVED
+        return Outcome.KILLED
+
+
+def _timeout(usual_duration: float) -> float:
+    return 3 * usual_duration + 10

@@ -1,15 +1,21 @@
-"""Tests for the mutation operators, the plan and the report."""
+"""Tests for the mutation operators, the plan, the sandbox and the report."""
 
 from __future__ import annotations
 
+import os
+import subprocess
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
+from . import sandbox
+from .__main__ import main
+from .exclusions import EXCLUDED_FUNCTIONS, EXCLUDED_PATHS, allowed_mutants
 from .operators import mutants
-from .plan import PLAN
+from .plan import PLAN, default_tests, modules_in
 from .report import Result, allowlist, score, text
-from .running import PACKAGE, ROOT, Outcome
+from .running import PACKAGE, ROOT, Baseline, Outcome, SourceCopy
 
 SOURCE = '''
 def least(values: list[int], other: bool = True) -> int:
@@ -30,7 +36,12 @@ def test_mutants_are_distinct() -> None:
 
 @pytest.mark.parametrize(
     "change",
-    ["`value < found` becomes `value <= found`", "`note(found)` becomes `pass`", "`True` becomes `False`"],
+    [
+        "`value < found` becomes `value <= found`",
+        "`note(found)` becomes `pass`",
+        "`True` becomes `False`",
+        "`value < found and other` becomes `other`",
+    ],
 )
 def test_expected_mutants_are_generated(change: str) -> None:
     assert f"least: {change}" in [each.name for each in mutants(SOURCE)]
@@ -73,3 +84,93 @@ def test_new_surviving_mutant_is_reported() -> None:
     results = [Result("ipc/waiting.py", mutant, outcome) for outcome in (Outcome.SURVIVED, Outcome.KILLED)]
     assert score(results) == 0.5
     assert "**needs a test**" in text(results, seed=0)
+
+
+@pytest.mark.parametrize(
+    ("module", "tests"),
+    [
+        ("check/_verdicts/proofs.py", "tests/check"),
+        ("_util/kernel.py", "tests/util"),
+        ("retry.py", "tests/test_retry.py"),
+    ],
+)
+def test_module_gets_tests_of_its_folder(module, tests):
+    assert tests in default_tests(module)
+
+
+def test_folder_includes_subfolders():
+    assert "check/_verdicts/proofs.py" in modules_in("check/")
+
+
+@pytest.mark.parametrize("call", ["os.kill(-pid, 9)", "child.terminate()", "stack.callback(os.unlink, path)"])
+def test_destructive_function_is_excluded(call):
+    source = f"def stop():\n if pid > 0: {call}\ndef stop_node(): cluster.kill(1)"
+    assert {each.where for each in allowed_mutants("new.py", source)} == {"stop_node"}
+
+
+def test_excluded_code_still_exists():
+    assert all(modules_in(path) for path in EXCLUDED_PATHS)
+    for module, functions in EXCLUDED_FUNCTIONS.items():
+        source = (ROOT / PACKAGE / module).read_text()
+        assert set(functions) <= {each.where for each in mutants(source)}
+        assert set(functions).isdisjoint(each.where for each in allowed_mutants(module, source))
+
+
+def test_likely_killers_execute_the_line():
+    lines = {f"{PACKAGE}/a.py": {"1": [""], "2": ["slow", "fast"], "3": ["other"]}}
+    baseline = Baseline([], 10, {"slow": 3, "fast": 1, "other": 2, "unrelated": 1}, lines)
+    assert baseline.likely_killers("a.py", 2) == ["fast", "slow"]
+    assert baseline.likely_killers("a.py", 1) == ["fast", "other", "slow"]
+
+
+@pytest.fixture
+def checkout():
+    if not (ROOT / ".git").exists():
+        pytest.skip("not a git checkout")
+
+
+@pytest.fixture
+def namespaces():
+    command = ["unshare", "--pid", "--fork", "--mount-proc", "--net", "--ipc"]
+    if os.geteuid() != 0:
+        command.append("--map-root-user")
+    if subprocess.run([*command, "true"], capture_output=True, check=False).returncode:
+        pytest.skip("cannot create pid, network and mount namespaces")
+
+
+@pytest.mark.parametrize(("path", "error"), [("_process", "no code to mutate"), ("../tools", "not a module")])
+def test_path_is_rejected(checkout, path, error):
+    result = CliRunner().invoke(main, [path, "--match", "no such mutant"])
+    assert result.exit_code == 2
+    assert error in result.output
+
+
+@pytest.mark.parametrize(
+    "path",
+    ["/proc/self/ns/pid", "/proc/self/ns/net", "/proc/self/ns/mnt", "/dev/shm", "/run", "/tmp", "/var/tmp"],
+)
+def test_sandbox_is_private(namespaces, tmp_path, path):
+    result = sandbox.run(["stat", "--dereference", "--format=%d %i", path], tmp_path)
+    assert result.returncode == 0, result.stdout
+    outside = Path(path).stat()
+    assert result.stdout != f"{outside.st_dev} {outside.st_ino}\n"
+
+
+def test_only_the_copy_is_writable(namespaces, tmp_path):
+    result = sandbox.run(["find", ".", "/", str(ROOT), "-maxdepth", "0", "-writable"], tmp_path)
+    assert result.stdout == ".\n"
+
+
+@pytest.mark.slow
+def test_only_untested_mutant_survives(checkout, namespaces, tmp_path):
+    copy = SourceCopy(tmp_path)
+    source = "def is_positive(number):\n    return number > 0\n"
+    (tmp_path / "tree" / PACKAGE / "sign.py").write_text(source)
+    (tmp_path / "tree/test_sign.py").write_text(
+        f"from {PACKAGE}.sign import *\ndef test_five(): assert is_positive(5)"
+    )
+    baseline = copy.baseline(["sign.py"], ["test_sign.py"])
+    assert baseline.likely_killers("sign.py", 2) == ["test_sign.py::test_five"]
+    boundary, inverse = (each for each in mutants(source) if "becomes `number" in each.name)
+    assert copy.outcome("sign.py", inverse, baseline) is Outcome.KILLED
+    assert copy.outcome("sign.py", boundary, baseline) is Outcome.SURVIVED
