@@ -29,7 +29,16 @@ from .sandbox import ROOT
 
 PACKAGE: Final = "votequorum_ipc"
 
-_PYTEST: Final = (sys.executable, "-m", "pytest", "-xq", "-pno:cacheprovider", "-ptools.mutation.plugin")
+# Without --assert=plain, pytest would rewrite all of hypothesis for each mutant: its cache is read-only.
+_PYTEST: Final = (
+    sys.executable,
+    "-m",
+    "pytest",
+    "-xq",
+    "--assert=plain",
+    "-pno:cacheprovider",
+    "-ptools.mutation.plugin",
+)
 
 
 class Outcome(Enum):
