@@ -11,9 +11,12 @@ from collections.abc import Iterator
 from importlib.util import find_spec
 from pathlib import Path
 from shutil import which
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NoReturn
 
-from votequorum_ipc._util.printing import pluralize
+from votequorum_ipc._util.printing import printable
+
+from .guided import ATHERIS_TARGETS, atheris_command
+from .report import FAILED, INTERRUPTED, PASSED
 
 try:
     import click
@@ -22,15 +25,10 @@ except ImportError:
 
 if TYPE_CHECKING:
     from .failures import Replay
-    from .runner import Report
     from .target import Target
 
-FAILED: Final = 1
 USAGE: Final = 64
 """The exit status for a usage error. Like `votequorum-ipc`, we use EX_USAGE from sysexits.h."""
-
-INTERRUPTED: Final = 130
-"""128 + SIGINT, as in a shell."""
 
 _WARNING: Final = """\
 attacking the daemon at {}: the fuzzer will send invalid messages, corrupt shared memory and disconnect
@@ -47,7 +45,11 @@ _REQUIRED_PACKAGES: Final = ("hypothesis", "pytest", "rich")
     help="Time limit, including start-up and shrinking. Defaults to 1 minute, or to no limit with --cases.",
 )
 @click.option("--cases", type=click.IntRange(1), help="Stop after this many cases.")
-@click.option("--seed", type=int, help="The random seed. Every run prints its seed.")
+@click.option(
+    "--seed",
+    type=int,
+    help="The random seed. Every run prints its seed. With this option, earlier failures are not retried.",
+)
 @click.option(
     "--guided",
     is_flag=True,
@@ -83,45 +85,52 @@ def command(
 
     TARGET is either the name of a built-in target or the path of a Python file.
 
-    The exit status is 0 if every case passed, 1 if a case failed, 64 for a usage error or a missing
-    dependency, and 130 if the run was interrupted.
+    The exit status is 0 if every case passed, 1 if a case failed or none was checked, 64 for a usage error
+    or a missing dependency, and 130 if the run was interrupted.
     """
     if missing := [package for package in _REQUIRED_PACKAGES if find_spec(package) is None]:
         raise click.UsageError(
             f"fuzzing needs {', '.join(missing)}; run pip install -e '.[fuzz,cli]' pytest in the checkout"
         )
     # Import these modules late, after we've checked that their dependencies are installed.
-    from .guided import ATHERIS_TARGETS, atheris_command
-    from .target import NoTarget, find_target, find_targets
+    from .target import NoTarget, NotCheckable, find_targets
 
     if (name is None) == (address is None):
         if name is not None:
             raise click.UsageError("TARGET and --address are mutually exclusive")
         _list(find_targets())
         return
-    if guided and name in ATHERIS_TARGETS:
-        os.execv(sys.executable, atheris_command(name, minutes or 1.0, corpus))
-    try:
-        if address:
-            target = _target_at(address)
+    with _as_usage_error(NoTarget, NotCheckable), _failing_on_exit():
+        target = _select_target(name, address)
+        if replay is not None:
+            status = _replay(target, replay, times, corpus)
         else:
-            target = find_target(name or "")
-    except NoTarget as problem:
-        raise click.UsageError(str(problem)) from None
+            # All addresses share one corpus, so its failures may belong to another daemon.
+            retry = seed is None and address is None
+            if minutes is None:
+                minutes = 1.0 if cases is None else math.inf
+            if seed is None:
+                seed = secrets.randbits(32)
+            click.echo(_heading(target, minutes, cases, seed), err=True)
+            if guided and name in ATHERIS_TARGETS:
+                _run_atheris(atheris_command(name, minutes, corpus, cases=cases, seed=seed, retry=retry))
+            status = _run(target, minutes, cases, seed, corpus, guided=guided, retry=retry)
+    sys.exit(status)
+
+
+def _select_target(name: str | None, address: str | None) -> Target:
+    from .target import find_target
+
+    if address:
+        from .targets.hostile_client import target_at
+
+        target = target_at(address)
+        click.echo(_WARNING.format(address), err=True)
+        return target
+    target = find_target(name or "")
     if target.needs_corosync and (reason := _why_no_corosync()):
         raise click.UsageError(f"{reason}\n{name} needs a real corosync; run tools/install-test-deps as root")
-    if address:
-        click.echo(_WARNING.format(address), err=True)
-    if replay is not None:
-        _replay(target, replay, times, corpus)
-        return
-    _run(target, minutes, cases, seed, corpus, guided)
-
-
-def _target_at(address: str) -> Target:
-    from .targets.hostile_client import target_at
-
-    return target_at(address)
+    return target
 
 
 def _list(targets: dict[str, Target]) -> None:
@@ -139,24 +148,29 @@ def _why_no_corosync() -> str | None:
     return missing()
 
 
-def _run(
-    target: Target, minutes: float | None, cases: int | None, seed: int | None, corpus: Path, guided: bool
-) -> None:
-    from rich.console import Console
-
-    from .runner import NoCoverage, fuzz
-
-    if minutes is None:
-        minutes = 1.0 if cases is None else math.inf
-    if seed is None:
-        seed = secrets.randbits(32)
-    console = Console(stderr=True)
+def _heading(target: Target, minutes: float, cases: int | None, seed: int) -> str:
     bounds = []
     if minutes < math.inf:
         bounds.append(f"{minutes:g} minutes")
     if cases:
         bounds.append(f"{cases} cases")
-    console.print(f"{target.name}, seed {seed}, {' or '.join(bounds)}")
+    return f"{target.name}, seed {seed}, {' or '.join(bounds)}"
+
+
+def _run_atheris(arguments: list[str]) -> NoReturn:
+    if find_spec("atheris") is None:
+        raise click.UsageError("a guided run of this target needs atheris; run pip install atheris")
+    os.execv(sys.executable, arguments)
+
+
+def _run(
+    target: Target, minutes: float, cases: int | None, seed: int, corpus: Path, *, guided: bool, retry: bool
+) -> int:
+    from rich.console import Console
+
+    from .runner import NoCoverage, fuzz
+
+    console = Console(stderr=True)
     with console.status("starting") as status, _as_usage_error(NoCoverage):
         report = fuzz(
             target,
@@ -165,52 +179,50 @@ def _run(
             directory=corpus,
             first_seed=seed,
             guided=guided,
-            progress=lambda report: status.update(_progress_line(report)),
+            retry=retry,
+            progress=lambda report: status.update(report.progress_line()),
         )
-    click.echo(_progress_line(report))
-    if report.summary:
-        click.echo(report.summary)
-    for failure in report.failures:
-        click.echo(f"failed: {corpus / target.name / 'failures' / failure}.py")
-    if report.interrupted:
-        click.echo("interrupted")
-    if report.failures:
-        sys.exit(FAILED)
-    if report.interrupted:
-        sys.exit(INTERRUPTED)
-    sys.exit(0)
+    click.echo(report.text(corpus))
+    return report.exit_status
 
 
 @contextlib.contextmanager
-def _as_usage_error(*kinds: type[Exception]) -> Iterator[None]:
+def _as_usage_error(*kinds: type[BaseException]) -> Iterator[None]:
     try:
         yield
     except kinds as problem:
         raise click.UsageError(str(problem)) from None
 
 
-def _progress_line(report: Report) -> str:
-    line = f"{report.target}: {report.cases} cases in {report.seconds:.0f} s, {report.rate:.0f}/s"
-    if report.failures:
-        line += f", {pluralize(len(report.failures), 'failure')}"
-    return line
+@contextlib.contextmanager
+def _failing_on_exit() -> Iterator[None]:
+    """Keep a `sys.exit()` in a target's imports, strategy or setup from looking like a successful run."""
+    try:
+        yield
+    except SystemExit as exit_:
+        if exit_.code:
+            raise
+        raise click.ClickException("the target called sys.exit() outside a case") from None
 
 
-def _replay(target: Target, failure: str, times: int, corpus: Path) -> None:
+def _replay(target: Target, failure: str, times: int, corpus: Path) -> int:
+    from .case_code import NotReplayable
     from .failures import replay
 
-    try:
+    with _as_usage_error(FileNotFoundError, NotReplayable):
         outcome = replay(target, failure, corpus, times)
-    except FileNotFoundError as problem:
-        raise click.UsageError(str(problem)) from None
     if outcome.label:
         click.echo(outcome.label)
-    if outcome.error is None:
+    if outcome.error is not None:
+        lines = f"{type(outcome.error).__name__}: {outcome.error}".splitlines()
+        error = "\n".join(printable(line) for line in lines)
+        click.echo(f"{failure} fails {outcome.now}{_when_saved(outcome)}: {error}")
+        return FAILED
+    if outcome.now.times:
         click.echo(f"{failure} passes {outcome.now.times} of {outcome.now.times} times{_when_saved(outcome)}")
-        return
-    error = f"{type(outcome.error).__name__}: {outcome.error}"
-    click.echo(f"{failure} fails {outcome.now}{_when_saved(outcome)}: {error}")
-    sys.exit(FAILED)
+    else:
+        click.echo(f"{failure} no longer applies, because the target rejects it{_when_saved(outcome)}")
+    return PASSED
 
 
 def _when_saved(outcome: Replay) -> str:

@@ -42,11 +42,18 @@ class Deadline:
     """The deadline of a run, `seconds` from now."""
 
     def __init__(self, seconds: float = math.inf) -> None:
-        self.until = time.monotonic() + seconds
+        self._start = time.monotonic()
+        self.until = self._start + seconds
         self.interrupted = False
         """Whether the alarm has interrupted the run."""
         self._case_until = math.inf
         self._case_seconds = 0.0
+        self._is_enforced = False
+
+    @property
+    def elapsed(self) -> float:
+        """The seconds since the start of the run."""
+        return time.monotonic() - self._start
 
     @property
     def over(self) -> bool:
@@ -59,17 +66,19 @@ class Deadline:
         previous_handler = signal.signal(signal.SIGALRM, self._on_alarm)
         previous_hook = sys.unraisablehook
         sys.unraisablehook = functools.partial(self._on_unraisable, previous_hook)
+        self._is_enforced = True
         self._arm()
         try:
             yield
         finally:
+            self._is_enforced = False
             signal.setitimer(signal.ITIMER_REAL, 0)
             signal.signal(signal.SIGALRM, previous_handler)
             sys.unraisablehook = previous_hook
 
     @contextlib.contextmanager
     def case(self, seconds: float) -> Iterator[None]:
-        """Raise `Hangs` if the block takes longer than `seconds`. Only use this inside `enforced()`."""
+        """Raise `Hangs` if the block takes longer than `seconds`. This only works inside `enforced()`."""
         self._case_seconds = seconds
         self._case_until = time.monotonic() + seconds
         self._arm()
@@ -80,7 +89,7 @@ class Deadline:
             self._arm()
 
     def _arm(self) -> None:
-        if self.interrupted:
+        if self.interrupted or not self._is_enforced:
             return
         next_alarm = self._case_until
         if next_alarm == math.inf:

@@ -10,23 +10,22 @@ before running it. If the process dies, the next run of the target finds that fi
 
 from __future__ import annotations
 
-import contextlib
 import hashlib
 import os
-import re
 import time
 import traceback
-from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from hypothesis.vendor.pretty import pretty
+from votequorum_ipc._util.printing import printable
 
-from votequorum_ipc.strategies.handshakes import SendEvent
-
-from .clock import CASE_TIMEOUT, Deadline
-from .target import Gone, Session, Target
+from .case_code import IMPORT, as_code, evaluate, rebuild
+from .checker import Checker
+from .clock import Deadline
+from .outcomes import Outcome, classify
+from .sessions import Hooks, open_session
+from .target import Target
 
 REPETITIONS: Final = 5
 """How many times to rerun a failing case, both before saving it and when replaying it."""
@@ -37,14 +36,10 @@ REPEAT_TIMEOUT: Final = 10.0
 Without this limit, a case that hangs would take a long time to save.
 """
 
-_IMPORT: Final = "from votequorum_ipc.strategies.cases import *"
-_LEGACY_IMPORT: Final = re.compile(r"^from (votequorum_ipc\.fuzzing|fuzz)\.cases import \*$", re.MULTILINE)
-"""The import line in files written by older releases."""
-
 
 @dataclass(frozen=True)
 class Repetition:
-    """How many times a case was run, and how many of those runs failed."""
+    """How many times a case was checked, and how many of those runs failed."""
 
     failed: int
     times: int
@@ -60,49 +55,37 @@ class Replay:
     now: Repetition
     saved: Repetition
     """The result that was recorded when the case was saved."""
-    error: Exception | None
+    error: BaseException | None
     """The first failure."""
     label: str
-    """The session's description of any known bugs that this case triggers; see `LearningSession.label`."""
+    """The session's description of any known bugs that this case triggers; see `Hooks.label`."""
 
 
-@contextlib.contextmanager
-def open_session(target: Target, directory: Path) -> Iterator[Session]:
-    """Open a session, and load the state that earlier runs saved in `directory`."""
-    with target.session() as session:
-        if keep_in := getattr(session, "keep_in", None):
-            keep_in(directory / target.name)
-        yield session
-
-
-def run_case(session: Session, case: Any, deadline: Deadline) -> Exception | None:
-    """Run a case. Return the exception that it raised, or None if it passed.
-
-    This must be called inside `deadline.enforced()`.
-    """
-    try:
-        with deadline.case(CASE_TIMEOUT):
-            session.check(case)
-    except Exception as error:
-        return error
-    return None
-
-
-def repeat(session: Session, case: Any, deadline: Deadline) -> Repetition:
-    """Run a case `REPETITIONS` times, and count the failures.
+def repeat(checker: Checker, code: str) -> Repetition:
+    """Run a case `REPETITIONS` times, as it will be stored, and count the failures.
 
     This stops early if it runs out of time, or if the session raises `Gone`.
+
+    Raises:
+        NotReplayable: If the code can't be evaluated.
     """
-    errors: list[Exception | None] = []
-    until = min(time.monotonic() + REPEAT_TIMEOUT, deadline.until)
+    errors: list[BaseException | None] = []
+    until = min(time.monotonic() + REPEAT_TIMEOUT, checker.deadline.until)
     while len(errors) < REPETITIONS and time.monotonic() < until and not _gone(errors):
-        errors.append(run_case(session, case, deadline))
-    failed = sum(error is not None for error in errors)
-    return Repetition(failed, len(errors))
+        errors.append(checker.rerun(rebuild(code, checker.target)))
+    return _repetition(errors)
 
 
-def _gone(errors: list[Exception | None]) -> bool:
-    return bool(errors) and isinstance(errors[-1], Gone)
+def _gone(errors: list[BaseException | None]) -> bool:
+    return bool(errors) and classify(errors[-1]) is Outcome.GONE
+
+
+def _repetition(errors: list[BaseException | None]) -> Repetition:
+    outcomes = [classify(error) for error in errors]
+    return Repetition(
+        failed=sum(outcome.is_failure for outcome in outcomes),
+        times=sum(outcome.is_verdict for outcome in outcomes),
+    )
 
 
 def path_of(target: str, name: str, directory: Path) -> Path:
@@ -112,16 +95,21 @@ def path_of(target: str, name: str, directory: Path) -> Path:
 
 def store(target: str, case: Any, description: str, repetition: Repetition, directory: Path) -> str:
     """Write a failure to a file. Return the name to pass to `replay`: the file name without ".py"."""
-    text = pretty(case)
-    name = hashlib.sha256(text.encode()).hexdigest()[:8]
+    return store_code(target, as_code(case), description, repetition, directory)
+
+
+def store_code(target: str, code: str, description: str, repetition: Repetition, directory: Path) -> str:
+    """Like `store`, but take the code of the case."""
+    name = hashlib.sha256(code.encode()).hexdigest()[:8]
     path = path_of(target, name, directory)
     path.parent.mkdir(parents=True, exist_ok=True)
-    comment = "\n".join(f"# {line}".rstrip() for line in description.strip().splitlines())
+    comment = "\n".join(f"# {printable(line)}".rstrip() for line in description.strip().splitlines())
     path.write_text(
-        f"{comment}\n\n{_IMPORT}\n\n"
+        f"{comment}\n\n{IMPORT}\n\n"
         "# How reliably the fuzzer could reproduce this failure, as (failures, attempts).\n"
         f"FAILED = ({repetition.failed}, {repetition.times})\n\n"
-        f"CASE = {text}\n"
+        f"CASE = {code}\n",
+        errors="backslashreplace",
     )
     return name
 
@@ -152,23 +140,23 @@ def replay(target: Target, name: str, directory: Path, times: int = REPETITIONS)
 
     Raises:
         FileNotFoundError: If there is no failure with this name.
+        NotReplayable: If its file can't be evaluated.
+        NotCheckable: If the session's `check` is async or a generator.
     """
-    path = _find(target.name, name, directory)
-    stored = {"Event": SendEvent, **target.names}  # `SendEvent` used to be named `Event`.
-    exec(compile(_LEGACY_IMPORT.sub(_IMPORT, path.read_text()), path, "exec"), stored)
-    case = stored["CASE"]
-    errors: list[Exception | None] = []
+    source = _find(target.name, name, directory).read_text()
+    saved = Repetition(*evaluate(source, target).get("FAILED", (0, 0)))
+    errors: list[BaseException | None] = []
     label = ""
     deadline = Deadline()
     while len(errors) < times and not _gone(errors):
+        case = evaluate(source, target)["CASE"]  # The previous run may have modified its copy.
         with deadline.enforced(), open_session(target, directory) as session:
-            if label_of := getattr(session, "label", None):
-                label = label_of(case)
-            errors.append(run_case(session, case, deadline))
-    failed = [error for error in errors if error is not None]
+            label = Hooks.of(session).label(case)
+            errors.append(Checker(target, session, deadline).rerun(case))
+    failed = [error for error in errors if classify(error).is_failure]
     return Replay(
-        now=Repetition(len(failed), len(errors)),
-        saved=Repetition(*stored.get("FAILED", (0, 0))),
+        now=_repetition(errors),
+        saved=saved,
         error=failed[0] if failed else None,
         label=label,
     )
@@ -185,16 +173,6 @@ def case_file(target: Target, directory: Path) -> Path:
     return directory / target.name / f"under_way.{os.getpid()}"
 
 
-@contextlib.contextmanager
-def recording_case(file: Path, case: Any) -> Iterator[None]:
-    """Save `case` to `file` for the duration of the block, so that a crash doesn't lose the case."""
-    file.write_text(f"{case!r}\n")
-    try:
-        yield
-    finally:
-        file.unlink(missing_ok=True)
-
-
 def recover_crashed_cases(target: Target, directory: Path) -> list[str]:
     """Find the cases that earlier processes were running when they died, and store them as failures.
 
@@ -204,8 +182,8 @@ def recover_crashed_cases(target: Target, directory: Path) -> list[str]:
     names = []
     for file in sorted((directory / target.name).glob("under_way.*")):
         if not _is_alive(int(file.suffix[1:])):
-            case = _Repr(file.read_text().strip())
-            names.append(store(target.name, case, _DIED, Repetition(0, 0), directory))
+            code = file.read_text().strip()
+            names.append(store_code(target.name, code, _DIED, Repetition(0, 0), directory))
             file.unlink()
     return names
 
@@ -217,13 +195,3 @@ Replaying the case may crash the process again."""
 
 def _is_alive(pid: int) -> bool:
     return Path(f"/proc/{pid}").exists()
-
-
-class _Repr:
-    """Stands in for a case when we only have its `repr`."""
-
-    def __init__(self, text: str) -> None:
-        self._text = text
-
-    def __repr__(self) -> str:
-        return self._text

@@ -1,8 +1,7 @@
 """Run a target for a given time or number of cases, maintain its corpus, and store its failures.
 
-A run is a series of rounds. Each round is one hypothesis test with its own seed. hypothesis's example
-database is kept in the corpus directory, so the next run can reuse the saved examples. In a guided run, edge
-coverage determines which cases we try; see `edges`.
+A run is a series of rounds, each with its own seed; see `rounds`. hypothesis's example database is kept in
+the corpus directory, so the next run can begin by retrying the failures.
 
 When a case fails, we shrink it, rerun it a few times to see how reproducible the failure is, and store it.
 The run normally stops there. However, a session with a `learn` method can avoid the same failure in later
@@ -11,278 +10,35 @@ cases, so its run continues.
 
 from __future__ import annotations
 
+import contextlib
 import random
-import sys
-import time
 import warnings
-from collections.abc import Callable
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
+from unittest import SkipTest
 
-from hypothesis import HealthCheck, Phase, given, seed, settings
-from hypothesis.database import DirectoryBasedExampleDatabase, ExampleDatabase
-from hypothesis.errors import UnsatisfiedAssumption
-from hypothesis.stateful import RuleBasedStateMachine, run_state_machine_as_test
+from hypothesis import Phase
+from hypothesis.database import DirectoryBasedExampleDatabase
+from hypothesis.errors import Unsatisfiable
 
-from .clock import CASE_TIMEOUT, Deadline, OutOfTime
+from .case_code import NotReplayable, as_code
+from .checker import Checker, Failure
+from .clock import Deadline, OutOfTime
 from .edges import Guide
-from .failures import (
-    Repetition,
-    case_file,
-    open_session,
-    recording_case,
-    recover_crashed_cases,
-    repeat,
-    short_traceback,
-    store,
-)
-from .target import Gone, Session, Target
-
-CASES_PER_ROUND: Final = 100
-"""The number of cases per round.
-
-This is small enough that we check the deadline often, but large enough to amortize hypothesis's start-up
-cost.
-"""
-
-MACHINE_CASES_PER_ROUND: Final = 20
-"""The number of cases per round for state machine targets. It is lower because each case has many steps."""
-
-SHRINK_TIMEOUT: Final = 120.0
-"""The time limit for shrinking, in seconds.
-
-This is enough for about 40 attempts, even if each attempt has to restart the daemon.
-"""
-
-MAX_MACHINE_STEPS: Final = 20
-
-_QUIET: Final = settings(
-    deadline=None, suppress_health_check=list(HealthCheck), report_multiple_bugs=False, print_blob=False
-)
+from .failures import Repetition, case_file, recover_crashed_cases, repeat, short_traceback, store_code
+from .outcomes import Outcome, classify
+from .report import Report
+from .rounds import Mode, Round, choose_mode
+from .sessions import Hooks, open_session
+from .target import Session, Target
 
 _TIME_LIMIT_NOTE: Final = "The run reached its time limit before this case was shrunk or repeated."
+_INTERRUPT_NOTE: Final = "The run was interrupted before this case was shrunk or repeated."
 
 
 class NoCoverage(Exception):
     """A coverage-guided run was requested, but the program under test reports no edge coverage."""
-
-
-@dataclass
-class Report:
-    """The results of a run."""
-
-    target: str
-    cases: int = 0
-    seconds: float = 0.0
-    failures: list[str] = field(default_factory=list)
-    """The names of the stored failures, for `replay`."""
-    summary: str = ""
-    """Extra statistics that the session reported, as human-readable text. This may be empty."""
-    interrupted: bool = False
-    """Whether the run was stopped by KeyboardInterrupt."""
-
-    @property
-    def rate(self) -> float:
-        """Cases per second."""
-        return self.cases / self.seconds if self.seconds else 0.0
-
-
-class _Run:
-    """The state of one run of a target."""
-
-    def __init__(
-        self,
-        target: Target,
-        deadline: Deadline,
-        max_cases: int | None,
-        directory: Path,
-        progress: Callable[[Report], None],
-        guided: bool,
-    ) -> None:
-        self.target = target
-        self.guided = guided
-        self.deadline = deadline
-        self.max_cases = max_cases
-        self.directory = directory
-        self.progress = progress
-        self.report = Report(target.name)
-        self.failing: tuple[Any, Exception] | None = None
-        """The most recent failing case and its error, or None if there is no failure waiting to be stored.
-
-        If hypothesis shrinks the failure, this holds the shrunk case by the time the round ends.
-        """
-        self._failed: dict[str, Exception] = {}
-        self._shrink_until = 0.0
-        self._start = time.monotonic()
-        self._database = DirectoryBasedExampleDatabase(directory / target.name / "examples")
-        self.case_file = case_file(target, directory)
-        self.case_file.parent.mkdir(parents=True, exist_ok=True)
-
-    @property
-    def over(self) -> bool:
-        """Whether the run has reached its time limit or its case limit."""
-        done = self.max_cases is not None and self.report.cases >= self.max_cases
-        return done or self.deadline.over
-
-    def run_rounds(self, session: Session, seeds: random.Random) -> None:
-        """Run cases until we reach the time limit or the case limit.
-
-        If the session has no `learn` method, we also stop at the first failure.
-        """
-        guide = None
-        if self.guided:
-            guide = self._guide(session, seeds.getrandbits(32))
-        try:
-            while not self.over:
-                if self._round_fails(session, seeds.getrandbits(32), guide):
-                    self._record(session)
-                    if not hasattr(session, "learn"):
-                        break
-                self.progress(self.report)
-        finally:
-            if summary := getattr(session, "summary", None):
-                self.report.summary = summary()
-
-    def _guide(self, session: Session, seed_: int) -> Guide:
-        edges = getattr(session, "edges", None)
-        if edges is not None:
-            edges.take()
-        if edges is None or not edges.reached:
-            raise NoCoverage(
-                f"target {self.target.name} reports no edge coverage; "
-                "set COROSYNC to an instrumented daemon, as described in fuzz/README.md"
-            )
-        return Guide(edges, self.directory / self.target.name / "guided", seed_)
-
-    def _round_fails(self, session: Session, seed_: int, guide: Guide | None) -> bool:
-        try:
-            self._round(session, seed_, guide)
-        except Exception:
-            if self.failing is None or self.deadline.interrupted:
-                raise
-            return True
-        return False
-
-    def _round(self, session: Session, seed_: int, guide: Guide | None) -> None:
-        self.failing = None
-        self._failed.clear()
-        examples = CASES_PER_ROUND if self.target.machine is None else MACHINE_CASES_PER_ROUND
-        if self.max_cases is not None:
-            examples = min(examples, self.max_cases - self.report.cases)
-        options = _settings(self.target, examples, self._database)
-        if self.target.machine is not None:
-            self._machine_round(session, seed_, options)
-            return
-        unknown_part = getattr(session, "unknown_part", lambda case: case)
-
-        @seed(seed_)
-        @settings(options)
-        @given(self.target.cases)
-        def property_holds(case: Any) -> None:
-            if self._failed or not self.over:
-                self._check(session, unknown_part(case))
-
-        if guide is None:
-            property_holds()
-            return
-        test: Any = property_holds  # The `hypothesis` attribute is not typed.
-        for _ in range(CASES_PER_ROUND):
-            if self.over:
-                break
-            guide.step(test.hypothesis.fuzz_one_input)
-
-    def _machine_round(self, session: Session, seed_: int, options: settings) -> None:
-        assert self.target.machine is not None
-        cases: list[Any] = []
-
-        def on_error(error: BaseException | None) -> None:
-            # hypothesis only raises a failure after shrinking it, and the time may run out before then.
-            if cases and isinstance(error, Exception) and not isinstance(error, UnsatisfiedAssumption):
-                self._note_failure(cases[0], error)
-
-        def on_complete(case: Any) -> None:
-            cases[:] = [case]
-            if not self.deadline.interrupted:
-                on_error(sys.exception())  # `teardown` runs while a step's error is propagating.
-            self._count()
-            self.progress(self.report)
-
-        machine: Any = self.target.machine(session, on_complete)
-        deadline = self.deadline
-
-        class Machine(machine):  # type: ignore[misc]
-            def teardown(self) -> None:
-                try:
-                    super().teardown()
-                except Exception as error:
-                    on_error(error)
-                    raise
-                if deadline.interrupted:
-                    raise OutOfTime  # Otherwise, hypothesis would shrink an error that the alarm caused.
-
-        run_machine(Machine, options, seed_)
-
-    def _check(self, session: Session, case: Any) -> None:
-        key = repr(case)
-        if self._failed:
-            # We are shrinking. If this case has already failed, raise the same error without running it
-            # again. Otherwise, a race could make it pass, and hypothesis would report it as flaky.
-            if key in self._failed:
-                self.failing = case, self._failed[key]
-                raise self._failed[key]
-            if time.monotonic() > self._shrink_until:
-                return
-        self._count()
-        try:
-            with recording_case(self.case_file, case), self.deadline.case(CASE_TIMEOUT):
-                session.check(case)
-        except Exception as error:
-            self._note_failure(case, error)
-            if not self._failed and not isinstance(error, Gone):
-                self._shrink_until = min(time.monotonic() + SHRINK_TIMEOUT, self.deadline.until)
-            self._failed[key] = error
-            raise
-        self.progress(self.report)
-
-    def _note_failure(self, case: Any, error: Exception) -> None:
-        """Remember a failure, or raise `OutOfTime` if the time limit has interrupted the case.
-
-        Both hypothesis and the interrupted code can convert `OutOfTime` to another exception.
-        """
-        if self.deadline.interrupted:
-            raise OutOfTime from error
-        self.failing = case, error
-
-    def _count(self) -> None:
-        self.report.cases += 1
-        self.report.seconds = time.monotonic() - self._start
-
-    def _record(self, session: Session) -> None:
-        """Call `session.learn` if it exists, measure how reproducible the failure is, and store it."""
-        assert self.failing is not None
-        case, error = self.failing
-        comment = ""
-        if learn := getattr(session, "learn", None):
-            case, comment = learn(case, self.deadline.until)
-            self.failing = case, error
-        if isinstance(error, Gone):
-            repetition = Repetition(0, 0)
-        else:
-            repetition = repeat(session, case, self.deadline)
-        self._store(case, f"{comment}\n{short_traceback(error)}", repetition)
-
-    def _store(self, case: Any, description: str, repetition: Repetition) -> None:
-        self.report.failures.append(store(self.target.name, case, description, repetition, self.directory))
-        self.failing = None
-
-    def finish(self) -> Report:
-        """Return the report. If the run was cut short while handling a failure, store that failure first."""
-        if self.failing:
-            case, error = self.failing
-            self._store(case, f"{_TIME_LIMIT_NOTE}\n{short_traceback(error)}", Repetition(1, 1))
-        self.report.seconds = time.monotonic() - self._start
-        return self.report
 
 
 def fuzz(
@@ -294,6 +50,7 @@ def fuzz(
     first_seed: int | None = None,
     progress: Callable[[Report], None] = lambda report: None,
     guided: bool = False,
+    retry: bool = False,
 ) -> Report:
     """Run a target, and return a report. On KeyboardInterrupt, stop early and return the results so far.
 
@@ -303,65 +60,179 @@ def fuzz(
         directory: Where the corpus and the failures are stored.
         cases: The maximum number of cases.
         first_seed: The seed from which the seed of each round is derived.
-        progress: Called with the current report after each case.
+        progress: Called with the current report after each case and each stored failure.
         guided: Whether to use edge coverage to select cases.
+        retry: Whether to begin with the failures of earlier runs. A session with `learn` never does.
 
     Raises:
         NoCoverage: If `guided` is true, but the program under test is not instrumented.
+        NotCheckable: If the session's `check` is async or a generator.
     """
     deadline = Deadline(minutes * 60)
-    run = _Run(target, deadline, cases, directory, progress, guided)
-    run.report.failures += recover_crashed_cases(target, directory)
-    with warnings.catch_warnings(), deadline.enforced():
-        # Failing cases can be very long, and hypothesis warns when it prints one.
-        warnings.filterwarnings("ignore", "Generating overly large repr")
-        try:
-            with open_session(target, directory) as session:
-                run.run_rounds(session, random.Random(first_seed))
-        except KeyboardInterrupt:
-            run.report.interrupted = True
-        except BaseException:
-            # The interrupted code may have converted `OutOfTime` to any other exception.
-            if not deadline.interrupted:
-                raise
-    return run.finish()
-
-
-def _settings(target: Target, examples: int, database: ExampleDatabase | None) -> settings:
-    phases = [Phase.reuse, Phase.generate]
-    if target.shrinks:
-        phases.append(Phase.shrink)
-    return settings(_QUIET, max_examples=examples, database=database, phases=phases)
+    report = Report(target.name)
+    seeds = random.Random(first_seed)
+    with until_stopped(deadline, report), open_run(target, deadline, directory, report, progress) as run:
+        guide = None
+        if guided:
+            guide = run.guide(seeds.getrandbits(32))
+        if retry:
+            run.retry_earlier_failures()
+        run.run_rounds(choose_mode(target, guide), seeds, cases)
+    return report
 
 
 def run_examples(target: Target, session: Session, examples: int, seed_: int) -> None:
     """Run a fixed number of cases without a corpus, and let a failure propagate. This is for tests."""
-    options = _settings(target, examples, None)
-    if target.machine is not None:
-        run_machine(target.machine(session, lambda case: None), options, seed_)
-        return
-    unknown_part = getattr(session, "unknown_part", lambda case: case)
-    failed: dict[str, Exception] = {}
+    checker = Checker(target, session, Deadline())
+    choose_mode(target).run_round(checker, Round(seed_, examples))
 
-    @seed(seed_)
-    @settings(options)
-    @given(target.cases)
-    def property_holds(case: Any) -> None:
-        # hypothesis replays failing cases. Re-raise the original error, because a failure that was caused by
-        # a race might not happen again.
-        key = repr(case)
-        if key in failed:
-            raise failed[key]
+
+@contextlib.contextmanager
+def until_stopped(deadline: Deadline, report: Report) -> Iterator[None]:
+    """Run the block until it ends, the deadline passes, or the user presses Ctrl-C."""
+    with warnings.catch_warnings():
+        # Failing cases can be very long, and hypothesis warns when it prints one.
+        warnings.filterwarnings("ignore", "Generating overly large repr")
         try:
-            session.check(unknown_part(case))
+            with contextlib.suppress(OutOfTime), deadline.enforced():
+                yield
+        except BaseException as error:
+            report.interrupted = classify(error) is Outcome.INTERRUPTED
+            # The interrupted code may have converted `OutOfTime` to any other exception.
+            if not report.interrupted and not deadline.interrupted:
+                raise
+    report.seconds = deadline.elapsed
+
+
+@contextlib.contextmanager
+def open_run(
+    target: Target,
+    deadline: Deadline,
+    directory: Path,
+    report: Report,
+    progress: Callable[[Report], None] = lambda report: None,
+) -> Iterator[Run]:
+    """Open a session, and yield a run that adds its results to `report`."""
+    (directory / target.name).mkdir(parents=True, exist_ok=True)
+    report.failures += recover_crashed_cases(target, directory)
+    with open_session(target, directory) as session:
+        run = Run(target, session, deadline, directory, report, progress)
+        try:
+            yield run
+        finally:
+            run.finish()
+
+
+class Run:
+    """Runs the rounds of one session, and stores their failures."""
+
+    def __init__(
+        self,
+        target: Target,
+        session: Session,
+        deadline: Deadline,
+        directory: Path,
+        report: Report,
+        progress: Callable[[Report], None],
+    ) -> None:
+        self.checker = Checker(target, session, deadline, case_file(target, directory), self._report_progress)
+        self.database = DirectoryBasedExampleDatabase(directory / target.name / "examples")
+        self._hooks = Hooks.of(session)
+        self._directory = directory
+        self._report = report
+        self._progress = progress
+        self._stopped = False
+
+    def is_over(self, max_cases: int | None) -> bool:
+        """Return whether the run has reached a limit, or a failure after which it can't continue."""
+        if max_cases is not None and self.checker.count >= max_cases:
+            return True
+        return self._stopped or self.checker.deadline.over
+
+    def guide(self, seed: int) -> Guide:
+        """Return a guide that follows the session's edge coverage, or raise `NoCoverage`."""
+        name = self.checker.target.name
+        edges = self._hooks.edges
+        if edges is not None:
+            edges.take()
+        if edges is None or not edges.reached:
+            raise NoCoverage(
+                f"target {name} reports no edge coverage; "
+                "set COROSYNC to an instrumented daemon, as described in fuzz/README.md"
+            )
+        return Guide(edges, self._directory / name / "guided", seed)
+
+    def retry_earlier_failures(self) -> None:
+        """Check the cases in the database, unless the session avoids known failures.
+
+        This is a separate round, so that the database can't change the cases that a seed generates.
+        """
+        if self._hooks.learn is not None:
+            return
+        mode = choose_mode(self.checker.target)
+        # hypothesis raises one of these if the database has no valid case.
+        with contextlib.suppress(Unsatisfiable, SkipTest), self.storing_failure():
+            mode.run_round(self.checker, Round(0, mode.cases_per_round, self.database, Phase.reuse))
+        if not self._stopped:
+            self.checker.count = 0  # Leave the whole case limit to the seed.
+
+    def run_rounds(self, mode: Mode, seeds: random.Random, max_cases: int | None) -> None:
+        """Generate cases until the run is over, or until it turns out that the target rejects them all."""
+        while not self.is_over(max_cases):
+            cases = mode.cases_per_round
+            if max_cases is not None:
+                cases = min(cases, max_cases - self.checker.count)
+            try:
+                with self.storing_failure():
+                    mode.run_round(self.checker, Round(seeds.getrandbits(32), cases, self.database))
+            except Unsatisfiable:
+                if self.checker.count == 0:
+                    return
+
+    @contextlib.contextmanager
+    def storing_failure(self) -> Iterator[None]:
+        """If a case fails in the block, store it instead of raising. An error of the strategy propagates."""
+        try:
+            yield
         except Exception as error:
-            failed[key] = error
-            raise
+            if self.checker.failure is None:
+                raise
+            self.checker.raise_if_stopped(error)
+        if self.checker.failure is not None:
+            self._analyze_and_store(self.checker.failure)
 
-    property_holds()
+    def finish(self) -> None:
+        """Complete the report. If the run was cut short while handling a failure, store that failure."""
+        if self.checker.failure is not None:
+            note = _TIME_LIMIT_NOTE if self.checker.deadline.interrupted else _INTERRUPT_NOTE
+            self._store(self.checker.failure, note, Repetition(1, 1))
+        self._report.summary = self._hooks.summary()
 
+    def _analyze_and_store(self, failure: Failure) -> None:
+        """Let the session learn from a failure, measure how reproducible it is, and store it."""
+        is_gone = classify(failure.error) is Outcome.GONE
+        self._stopped = is_gone or self._hooks.learn is None
+        comment = ""
+        if self._hooks.learn is not None:
+            case, comment = self._hooks.learn(failure.case, self.checker.deadline.until)
+            failure = Failure(case, as_code(case), failure.error)
+            self.checker.failure = failure  # For `finish`, if the reruns are cut short.
+        repetition = Repetition(0, 0)
+        if not is_gone:
+            try:
+                repetition = repeat(self.checker, failure.code)
+            except NotReplayable as problem:
+                comment += f"\n{problem}"
+        self._store(failure, comment, repetition)
 
-def run_machine(machine: type[RuleBasedStateMachine], options: settings, seed_: int) -> None:
-    """Run a state machine. If it fails, raise the error from the shrunk example."""
-    seed(seed_)(machine)
-    run_state_machine_as_test(machine, settings=settings(options, stateful_step_count=MAX_MACHINE_STEPS))
+    def _store(self, failure: Failure, comment: str, repetition: Repetition) -> None:
+        description = f"{comment}\n{short_traceback(failure.error)}"
+        name = store_code(self.checker.target.name, failure.code, description, repetition, self._directory)
+        self._report.failures.append(name)
+        self.checker.forget_failures()
+        self._report_progress()
+
+    def _report_progress(self) -> None:
+        self._report.cases = self.checker.count
+        self._report.seconds = self.checker.deadline.elapsed
+        self._progress(self._report)

@@ -22,8 +22,6 @@ from typing import Any, Final, Protocol
 from hypothesis.stateful import RuleBasedStateMachine
 from hypothesis.strategies import SearchStrategy
 
-from .edges import Edges
-
 MODULES: Final = (
     "codec",
     "ring",
@@ -41,59 +39,21 @@ class Gone(Exception):
     """The program under test has exited and the session cannot restart it, so the run must stop."""
 
 
+class NotCheckable(BaseException):
+    """`check` is async or a generator. If this were an `Exception`, hypothesis would shrink it."""
+
+
 class Session(Protocol):
-    """Runs a target's cases. A session is only valid inside the `with target.session()` block."""
+    """Runs a target's cases. A session is only valid inside the `with target.session()` block.
 
-    def check(self, case: Any) -> None:
-        """Run a case, and raise an exception if the property does not hold.
-
-        An implementation can raise `Gone` to stop the whole run.
-        """
-
-
-class MeasuringSession(Session, Protocol):
-    """A session that adds its own measurements to the report."""
-
-    def summary(self) -> str:
-        """Return the measurements as human-readable text."""
-
-
-class SteeringSession(Session, Protocol):
-    """A session that collects edge coverage, and can therefore be used with `--guided`."""
-
-    edges: Edges | None
-    """The edge coverage of the program under test, or None if it is not available."""
-
-
-class LearningSession(Session, Protocol):
-    """A session that can continue after a failure.
-
-    The session remembers the failures found so far, which we call the known failures. The runner uses them to
-    avoid hitting the same bug again. `check` must behave the same way no matter which failures are known.
+    `sessions.Hooks` describes the optional methods.
     """
 
-    def keep_in(self, directory: Path) -> None:
-        """Load the known failures from `directory`, and save new ones there."""
+    def check(self, case: Any) -> object:
+        """Run a case, and raise an exception if the property does not hold.
 
-    def unknown_part(self, case: Any) -> Any:
-        """Return a copy of the case without the parts that would trigger a known failure.
-
-        This is called while fuzzing, but not when replaying a stored case.
+        An implementation can raise `Gone` to stop the whole run. The return value is ignored.
         """
-
-    def learn(self, case: Any, until: float) -> tuple[Any, str]:
-        """Shrink a failing case, and add it to the known failures so that later cases can avoid it.
-
-        Args:
-            case: The failing case.
-            until: The `time.monotonic()` deadline for shrinking it.
-
-        Returns:
-            The shrunk case, and a comment to write in the failure file.
-        """
-
-    def label(self, case: Any) -> str:
-        """Describe the known failures that this case contains, or return "" if there are none."""
 
 
 @dataclass(frozen=True)

@@ -16,15 +16,12 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-import click
 import pytest
-from click.testing import CliRunner
 from hypothesis import assume
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, rule
 
-from fuzz import __main__ as command
-from fuzz import clock, failures, runner
+from fuzz import checker, clock, failures, runner
 from fuzz.failures import replay
 from fuzz.known import FILE, signature
 from fuzz.runner import Report, fuzz, run_examples
@@ -32,6 +29,7 @@ from fuzz.simulator import simulator_process
 from fuzz.target import Target, load_target
 from fuzz.targets.corosync import Corosync
 from fuzz.targets.together import Together, TwoClients
+from tests.fuzz.command import run
 from votequorum_ipc.strategies.steps import Connect, Send
 
 SHORT_LIMIT = 0.02
@@ -290,11 +288,11 @@ def test_fuzz_case_cannot_suppress_the_time_limit(
             deadline._case_until = time.monotonic()
             signal.pause()
 
-    monkeypatch.setattr(runner, "CASE_TIMEOUT", 0.3)
+    monkeypatch.setattr(checker, "CASE_TIMEOUT", 0.3)
     monkeypatch.setattr(clock, "GRACE", 0.1)
     monkeypatch.setattr(clock, "CASE_TIMEOUT", 0.3)  # The delay of the repeated alarm.
     report = fuzz(target(Deaf), minutes=1, directory=tmp_path)
-    assert (report.cases, report.failures) == (1, [])
+    assert (report.cases, report.failures) == (0, [])
 
 
 def test_time_limit_does_not_hide_hang(
@@ -307,7 +305,7 @@ def test_time_limit_does_not_hide_hang(
             expire(deadline)
             signal.pause()
 
-    monkeypatch.setattr(runner, "CASE_TIMEOUT", clock.GRACE + 0.1)
+    monkeypatch.setattr(checker, "CASE_TIMEOUT", clock.GRACE + 0.1)
     [name] = fuzz(target(Endless), minutes=1, directory=tmp_path).failures
     assert "Hangs: timed out" in failures.path_of("numbers", name, tmp_path).read_text()
 
@@ -424,9 +422,8 @@ def test_hang_is_reported_as_failure(tmp_path: Path, monkeypatch: pytest.MonkeyP
             if case >= 100:
                 signal.pause()
 
-    monkeypatch.setattr(runner, "CASE_TIMEOUT", 0.05)
-    monkeypatch.setattr(failures, "CASE_TIMEOUT", 0.05)
-    monkeypatch.setattr(runner, "SHRINK_TIMEOUT", 0.5)
+    monkeypatch.setattr(checker, "CASE_TIMEOUT", 0.05)
+    monkeypatch.setattr(checker, "SHRINK_TIMEOUT", 0.5)
     report = fuzz(target(Endless), minutes=1, directory=tmp_path)
     [name] = report.failures
     assert "Hangs: timed out after 0.05 seconds" in failures.path_of("numbers", name, tmp_path).read_text()
@@ -556,7 +553,7 @@ def test_error_caused_by_time_limit_is_no_failure(tmp_path: Path) -> None:
             interrupt_and_fail_cleanup()
 
     report = fuzz(target(Interrupted), minutes=1, directory=tmp_path)
-    assert (report.cases, report.failures) == (1, [])
+    assert (report.cases, report.failures) == (0, [])
 
 
 # --- the command ---
@@ -565,17 +562,6 @@ def test_error_caused_by_time_limit_is_no_failure(tmp_path: Path) -> None:
 @pytest.fixture
 def only_numbers(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("fuzz.target.find_targets", lambda: {"numbers": target(Bounded)})
-
-
-def run(*arguments: str) -> Any:
-    """Call the command's `main` function, and return click's result with the exit status and output."""
-
-    @click.command(context_settings={"ignore_unknown_options": True})
-    @click.argument("words", nargs=-1, type=click.UNPROCESSED)
-    def invoked(words: tuple[str, ...]) -> None:
-        command.main(list(words))
-
-    return CliRunner().invoke(invoked, arguments)
 
 
 def test_cli_lists_targets(only_numbers: None) -> None:
@@ -692,10 +678,10 @@ def test_edited_target_is_read_again(tmp_path: Path, monkeypatch: pytest.MonkeyP
     """Python would reuse cached bytecode, because the file keeps its size and modification time."""
     monkeypatch.setattr(sys, "dont_write_bytecode", False)
     own = tmp_path / "edited.py"
-    for limit, minutes, exit_code in [("99999", SHORT_LIMIT, 0), ("-1000", 1, 1)]:
+    for limit, exit_code in [("99999", 0), ("-1000", 1)]:
         own.write_text(OWN_TARGET.replace("< 1000", f"< {limit}"))
         os.utime(own, (1e9, 1e9))
-        result = run(str(own), "--corpus", str(tmp_path), "--minutes", str(minutes))
+        result = run(str(own), "--corpus", str(tmp_path), "--cases", "1")
         assert result.exit_code == exit_code, result.output
 
 

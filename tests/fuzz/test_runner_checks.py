@@ -11,7 +11,7 @@ from click.testing import CliRunner
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, rule
 
-from fuzz import campaigns, failures
+from fuzz import campaigns, checker
 from fuzz.clock import Hangs
 from fuzz.edges import EDGES, Edges
 from fuzz.failures import Repetition, path_of, replay, store
@@ -28,7 +28,7 @@ def target_with(check, **options):
 
 
 def test_hang_fails_replay(tmp_path, monkeypatch):
-    monkeypatch.setattr(failures, "CASE_TIMEOUT", 0.01)
+    monkeypatch.setattr(checker, "CASE_TIMEOUT", 0.01)
     name = store("planted", 7, "", Repetition(1, 1), tmp_path)
     result = replay(target_with(lambda case: signal.pause()), name, tmp_path, times=1)
     assert isinstance(result.error, Hangs)

@@ -1,0 +1,67 @@
+"""Convert a case to Python code, and back."""
+
+from __future__ import annotations
+
+import math
+import re
+import struct
+from typing import Any, Final
+
+from hypothesis.vendor.pretty import RepresentationPrinter
+
+from votequorum_ipc.strategies.handshakes import SendEvent
+
+from .target import Target
+
+IMPORT: Final = "from votequorum_ipc.strategies.cases import *"
+
+_LEGACY_IMPORT: Final = re.compile(r"^from (votequorum_ipc\.fuzzing|fuzz)\.cases import \*$", re.MULTILINE)
+"""The import line in files written by older releases."""
+
+_LEGACY_NAMES: Final = {"Event": SendEvent}
+
+_FLOAT_NAMES: Final = {"inf": math.inf, "nan": math.nan, "math": math, "struct": struct}
+"""The names with which hypothesis prints floats that aren't finite."""
+
+
+class NotReplayable(Exception):
+    """The code of a case can't be evaluated."""
+
+
+def as_code(case: Any) -> str:
+    """Return an expression for a case."""
+    printer = RepresentationPrinter()
+    printer.max_seq_length = 0  # By default, a sequence is truncated after 1,000 items.
+    printer.pretty(case)
+    return _escaped(printer.getvalue())
+
+
+def evaluate(source: str, target: Target) -> dict[str, Any]:
+    """Run the code of a failure file, and return its globals. Raise `NotReplayable` if that fails."""
+    names = {**_LEGACY_NAMES, **_FLOAT_NAMES, **target.names}
+    try:
+        exec(_LEGACY_IMPORT.sub(IMPORT, _escaped(source)), names)
+    except Exception as error:
+        raise NotReplayable(
+            f"cannot replay this case, because its code raises {type(error).__name__}: {error}"
+        ) from error
+    return names
+
+
+def rebuild(code: str, target: Target) -> Any:
+    """Return a new copy of a case, from the result of `as_code`. Raise `NotReplayable` if that fails."""
+    return evaluate(f"{IMPORT}\nCASE = {code}", target)["CASE"]
+
+
+def can_rebuild(code: str, target: Target) -> bool:
+    """Return whether the code describes its case. For example, that of `st.data()` doesn't."""
+    try:
+        rebuild(code, target)
+    except NotReplayable:
+        return False
+    return True
+
+
+def _escaped(text: str) -> str:
+    """Escape NULs and surrogates, which Python rejects even in a comment."""
+    return text.replace("\0", r"\x00").encode(errors="backslashreplace").decode()
