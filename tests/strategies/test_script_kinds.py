@@ -4,6 +4,7 @@ import errno
 
 import construct as c
 import pytest
+from hypothesis import strategies as st
 
 from tests.strategies.kinds import missing_kinds, missing_values, shaped
 from tests.strategies.sampling import sample
@@ -26,7 +27,8 @@ from votequorum_ipc.strategies.cases import (
     SendEvent,
     ServerScript,
 )
-from votequorum_ipc.wire import FuzzHints, ServiceMessages
+from votequorum_ipc.strategies.faults import _Target
+from votequorum_ipc.wire import FuzzHints, ServiceMessages, cpg
 from votequorum_ipc.wire.fields import CharArray
 
 HANDSHAKE = "connection response"
@@ -266,7 +268,7 @@ def test_intact_scripts_have_unknown_events():
 
 @pytest.mark.slow
 def test_votequorum_is_flooded_by_faults():
-    """The events of `Act.FLOOD` lack the client's context."""
+    """Unlike `Act.FLOOD`, a fault waits until the client has sent its context."""
 
     def checked_faults(script):
         assert Act.FLOOD not in script.actions
@@ -276,6 +278,18 @@ def test_votequorum_is_flooded_by_faults():
     scripts = server_scripts("shm", services="votequorum", messages=names, damage=False)
     kinds = {"flood": shaped(Fault, effect=shaped(Emit, count=lambda count: count > 129))}
     assert not missing_kinds(scripts, kinds, parts=checked_faults)
+
+
+@pytest.mark.parametrize(
+    ("message", "damage", "is_sent"),
+    [("join", False, False), ("leave", False, False), ("finalize", False, True), ("join", True, True)],
+)
+def test_busy_never_traps_libcpg(message, damage, is_sent):
+    """libcpg repeats `cpg_join` and `cpg_leave` for as long as they fail with BUSY."""
+    layout = Frame("cpg", f"{message} response", {"error": 1}).layout
+    errors = _Target(cpg.MESSAGES, layout, [], 1, damage).failed(st.none(), damage)
+    kinds = {"busy": shaped(Fault, effect={"error": CsErrorCode.BUSY})}
+    assert bool(missing_kinds(errors, kinds, limit=800)) != is_sent
 
 
 def test_context_is_never_changed():
