@@ -1,5 +1,6 @@
 """The checks find sanitizer reports in a program's output, and don't mistake other text for one."""
 
+import inspect
 import os
 import shlex
 import subprocess
@@ -45,6 +46,11 @@ def report_in(text, tolerated=()):
 )
 def test_report_is_recognized(text, tool):
     assert report_in(text).tool == f"{tool}Sanitizer"
+
+
+def test_own_patterns_are_no_report():
+    """hypothesis generates the constants of local modules, and a client may print them."""
+    assert report_in(inspect.getsource(sanitizers)) is None
 
 
 @pytest.mark.parametrize(
