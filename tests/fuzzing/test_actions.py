@@ -11,7 +11,7 @@ import trio
 import trio.testing
 
 from harness.waiting import DEADLINE
-from votequorum_ipc import CsError, ipc
+from votequorum_ipc import CsError, Votequorum, ipc
 from votequorum_ipc.fuzzing._hostile_server.connection import ScriptedServer, Session
 from votequorum_ipc.fuzzing.attacker import Attacker
 from votequorum_ipc.fuzzing.server import running_server
@@ -28,7 +28,7 @@ from votequorum_ipc.strategies.cases import (
     SendEvent,
     ServerScript,
 )
-from votequorum_ipc.wire import quorum
+from votequorum_ipc.wire import quorum, votequorum
 from votequorum_ipc.wire.parts import offset_of
 from votequorum_ipc.wire.setup import CONNECTION_REQUEST, CONNECTION_RESPONSE, CONTROL_BLOCK, RING_HEADER
 
@@ -37,7 +37,7 @@ RESPONSE = quorum.GETQUORATE_RESPONSE.encode(error=1, quorate=0)
 
 
 @contextlib.asynccontextmanager
-async def served(script):
+async def served(script, service="quorum"):
     """Yield the client's socket and the server's session."""
     ours, theirs = socket.socketpair()
     # As on a listener. Otherwise, the server gives its files to a uid that a user namespace may lack.
@@ -45,7 +45,7 @@ async def served(script):
     session = Session(script)
     with ours:
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(ScriptedServer(script, "quorum", theirs, session=session).serve)
+            nursery.start_soon(ScriptedServer(script, service, theirs, session=session).serve)
             yield ours, session
             nursery.cancel_scope.cancel()
 
@@ -121,6 +121,17 @@ async def test_swap_sends_other_response(autojump_clock):
 
 async def test_flood_sends_hundreds_of_events(autojump_clock):
     assert len(await messages_after(Act.FLOOD)) > 200
+
+
+async def test_healthy_flood_has_client_context():
+    """The first flood comes before the client has sent its context."""
+    script = ServerScript(healthy=True, actions=(Act.FLOOD, Act.FLOOD))
+    async with served(script, "votequorum") as (sock, session), Votequorum.initialize(address=sock) as client:
+        await client.getinfo()
+        await client.trackstart(context=7)
+    flood = [event for event in session.sent if event.layout is votequorum.EXPECTEDVOTES_NOTIFICATION]
+    assert len(flood) > 200
+    assert {event.fields()["context"] for event in flood} == {7}
 
 
 async def test_fault_delays_response(autojump_clock):

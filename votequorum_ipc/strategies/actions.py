@@ -26,7 +26,7 @@ class Act(enum.Enum):
     SWAP = "swap"
     """Send a response of the wrong type."""
     FLOOD = "flood"
-    """Send hundreds of events, then respond."""
+    """Send hundreds of events, then respond. A healthy votequorum service sends none before `trackstart`."""
     CLOSE = "close"
     """Disconnect without responding."""
     ANSWER_AND_CLOSE = "answer and close"

@@ -228,7 +228,7 @@ def _intact_actions(
     declared_events: st.SearchStrategy[Frame] | None,
     quorum_events: st.SearchStrategy[Frame] | None,
 ) -> st.SearchStrategy[Action]:
-    flood_weight = 1 if quorum_events is None else 0  # Its events lack the client's context.
+    flood_weight = 1 if quorum_events is None else 0  # Otherwise, `initial_events` floods the client.
     # With these actions, every response still matches its request. We use ANSWER_LAST instead of CLOSE,
     # because it is faster. A libqb client sees the same error either way, but it takes two seconds to notice
     # CLOSE.
