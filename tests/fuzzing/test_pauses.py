@@ -135,6 +135,14 @@ def test_new_arguments_use_most_similar_command():
     assert pauses.patience_for(["./client", "polls.py", "/tmp/1"]) is None
 
 
+@pytest.mark.usefixtures("client")
+@pytest.mark.parametrize("command", ["python {} --log-level debug", "python -u -B {}"])
+def test_script_name_outweighs_options(command):
+    pauses.remember_pause(command.format("quick.py").split(), 0)
+    pauses.remember_pause(["python", "pauses.py"], 3)
+    assert pauses.patience_for(command.format("pauses.py").split()).idle_timeout > 3
+
+
 @pytest.mark.parametrize(
     ("mode", "warning"), [("fail", "status 1 although the server was healthy"), ("no-calls", "no response")]
 )
