@@ -11,6 +11,7 @@ from unittest import mock
 
 import pytest
 import trio
+import trio.testing
 
 from examples.qdevice.redis_lease import RedisStore
 from votequorum_ipc import RingId, Timeout
@@ -77,10 +78,20 @@ async def other(holder):
     return Node(2, holder.store.records)
 
 
+@pytest.fixture
+def lease_time(monkeypatch):
+    """Stop the clock of all leases, and return a function that advances it.
+
+    A real store must respond within one second, which a busy machine can't guarantee.
+    """
+    clock = trio.testing.MockClock()
+    monkeypatch.setattr("votequorum_ipc.qdevice.lease.steady_time", clock.current_time)
+    return clock.jump
+
+
 @pytest.fixture(params=["directory", pytest.param("redis", marks=pytest.mark.extended)])
-def new_lease(request, mock_clock, tmp_path, monkeypatch):
+def new_lease(request, lease_time, tmp_path):
     """A function that creates a `Lease`. All of them share one real store."""
-    monkeypatch.setattr("votequorum_ipc.qdevice.lease.steady_time", mock_clock.current_time)
     if request.param == "directory":
         return partial(Lease, tmp_path)
     port = request.getfixturevalue("redis")
@@ -98,12 +109,12 @@ async def test_only_partition_with_lease_gets_vote(new_lease):
     assert await first(view_of(1))
 
 
-async def test_unrenewed_lease_is_taken_over(mock_clock, new_lease):
+async def test_unrenewed_lease_is_taken_over(lease_time, new_lease):
     async def take_over(lease, node):
         assert not await lease(view_of(node))
-        mock_clock.jump(10.5)  # The holder has been silent for too long.
+        lease_time(10.5)  # The holder has been silent for too long.
         assert not await lease(view_of(node))
-        mock_clock.jump(42)  # Its votes have expired.
+        lease_time(42)  # Its votes have expired.
         assert await lease(view_of(node))
 
     first, second = new_lease(), new_lease()
@@ -115,12 +126,12 @@ async def test_unrenewed_lease_is_taken_over(mock_clock, new_lease):
     assert not await second(view_of(2))
 
 
-async def test_new_lease_holder_waits_before_voting(mock_clock, new_lease):
+async def test_new_lease_holder_waits_before_voting(lease_time, new_lease):
     """A new holder must not vote until the previous holder's votes have expired."""
     first, second = new_lease(), new_lease(silence=0.0)
     assert await first(view_of(1))
     assert not await second(view_of(2))  # The first call only reads the record.
-    mock_clock.jump(0.5)
+    lease_time(0.5)
     assert not await second(view_of(2))  # The record hasn't changed, so this call takes over.
     assert second.reason.startswith("node 2 holds the lease, but the previous holder's votes may take")
     assert not await first(view_of(1))
