@@ -24,6 +24,26 @@ def test_layout_selects_message(strategy, services, messages, expected):
     assert {value.layout for value in drawn if isinstance(value, Frame)} == expected
 
 
+@pytest.mark.parametrize("strategy", [valid, almost_valid, frames])
+@pytest.mark.parametrize(
+    ("kinds", "expected"),
+    [
+        pytest.param(["request"], {Kind.REQUEST}, id="list"),
+        pytest.param("response", {Kind.RESPONSE}, id="alone"),
+        pytest.param(["event", Kind.REQUEST], {Kind.EVENT, Kind.REQUEST}, id="mixed"),
+    ],
+)
+def test_string_selects_kind(strategy, kinds, expected):
+    drawn = sample(strategy(services="quorum", kinds=kinds), 50)
+    assert {value.layout.kind for value in drawn if not isinstance(value, bytes)} == expected
+
+
+@pytest.mark.parametrize("strategy", [valid, almost_valid, frames])
+def test_misspelled_kind(strategy):
+    with pytest.raises(ValueError, match="unknown kind 'requets'; closest matches: request, "):
+        strategy(kinds=["requets"])
+
+
 @pytest.mark.parametrize("collect", [list, iter])
 def test_layout_among_names(collect):
     by_name = valid(messages=["getinfo request", "setvotes request"])

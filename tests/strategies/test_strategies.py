@@ -180,7 +180,7 @@ def test_service_filter_accepts_a_single_name() -> None:
     ("create_strategy", "message"),
     [
         (lambda: valid(services=["vq"]), "unknown service 'vq'; closest matches: .*votequorum"),
-        (lambda: valid(kinds=["event"]), "unknown kind 'event'; closest matches: Kind.EVENT"),
+        (lambda: valid(kinds=["events"]), "unknown kind 'events'; closest matches: event"),
         (
             lambda: valid(messages=["getinfo"]),
             "unknown message 'getinfo'; closest matches: getinfo request, getinfo response",

@@ -152,7 +152,7 @@ def mutated(data: bytes, sites: Iterable[Site], lie: Lie, field: str, value: int
 def layouts(
     *,
     services: Services | None = None,
-    kinds: Collection[Kind] | None = None,
+    kinds: Collection[Kind | str] | None = None,
     messages: Collection[str | Layout] | Layout | None = None,
 ) -> list[tuple[ServiceMessages, Layout]]:
     """Return a `(service, layout)` pair for each matching message.
@@ -165,13 +165,23 @@ def layouts(
     for service in selected:
         for layout in service.layouts:
             candidates.append((service, layout))
-    kinds = select_names("kind", kinds, tuple(Kind))
+    kinds = _select_kinds(kinds)
     wanted = _select_layouts(messages, [layout for _, layout in candidates])
     matching = []
     for service, layout in candidates:
         if layout.kind in kinds and layout in wanted:
             matching.append((service, layout))
     return sorted(matching, key=lambda pair: len(named_fields(pair[1])))
+
+
+def _select_kinds(kinds: Collection[Kind | str] | None) -> list[Kind]:
+    if kinds is None:
+        return list(Kind)
+    if isinstance(kinds, str):
+        kinds = [kinds]
+    names = [kind.value if isinstance(kind, Kind) else kind for kind in kinds]
+    select_names("kind", names, [kind.value for kind in Kind])
+    return [Kind(name) for name in names]
 
 
 def _select_layouts(
@@ -197,7 +207,7 @@ def _select_layouts(
 def valid(
     *,
     services: Services | None = None,
-    kinds: Collection[Kind] | None = None,
+    kinds: Collection[Kind | str] | None = None,
     messages: Collection[str | Layout] | Layout | None = None,
     conforming: bool = False,
 ) -> st.SearchStrategy[Frame]:
@@ -206,7 +216,8 @@ def valid(
     Args:
         services: Names of corosync's services, or `wire.ServiceMessages` objects. By default, all of
             corosync's services and the connection handshake.
-        kinds: Which kinds of message to generate, such as `[Kind.REQUEST]`. By default, all kinds.
+        kinds: Which kinds of message to generate. Each is "request", "response", "event" or a `wire.Kind`.
+            By default, all kinds.
         messages: Only generate these messages. Each is a name, such as "getinfo response", or a layout, such
             as `wire.votequorum.GETINFO`. A name applies to every service that has such a message.
         conforming: Only generate messages that the specification allows, for a parser that interprets the
@@ -284,7 +295,7 @@ def almost_valid(
     frame: st.SearchStrategy[Frame] | Services | None = None,
     *,
     services: Services | None = None,
-    kinds: Collection[Kind] | None = None,
+    kinds: Collection[Kind | str] | None = None,
     messages: Collection[str | Layout] | Layout | None = None,
 ) -> st.SearchStrategy[AlmostValid]:
     """Generate messages with exactly one mutation.
@@ -345,7 +356,7 @@ def _with_header(
 def frames(
     *,
     services: Services | None = None,
-    kinds: Collection[Kind] | None = None,
+    kinds: Collection[Kind | str] | None = None,
     messages: Collection[str | Layout] | Layout | None = None,
 ) -> st.SearchStrategy[Frame | AlmostValid | bytes]:
     """Generate a mix of valid messages, almost valid messages and arbitrary bytes.
