@@ -3,6 +3,7 @@
 import contextlib
 import pprint
 import re
+import subprocess
 import textwrap
 import tracemalloc
 
@@ -244,6 +245,39 @@ def test_hexdump_asterisk_expands_to_repeated_rows(form, size):
     data = REQUEST[:32] + bytes(288)
     rows = [form.format(start, data[start:][:16].hex(" ")) for start in (0, 16, 32)]
     assert [found.data for found in pasted("\n".join([*rows, "*", size.format(320)]))] == [data]
+
+
+def od(data, *options):
+    return subprocess.check_output(["od", "-tx1", *options], input=data).decode()
+
+
+@pytest.mark.parametrize("radix", ["-Ao", "-Ad", "-Ax"])
+@pytest.mark.parametrize("width", ["-w4", "-w8", "-w32"])
+def test_asterisk_repeats_one_row(width, radix):
+    data = REQUEST + bytes(range(32)) * 4
+    assert [found.data for found in pasted(od(data, width, radix))] == [data]
+
+
+@pytest.mark.parametrize("radix", ["-Ao", "-Ad", "-Ax"])
+@pytest.mark.parametrize(
+    ("data", "width"),
+    [(votequorum.GETINFO.encode(nodeid=1), "-w4"), (b"greeting" + bytes(32), "-w8")],
+    ids=["first row", "second row"],
+)
+def test_asterisk_before_radix_is_known(data, width, radix):
+    assert [found.data for found in pasted(od(data, width, radix))] == [data]
+
+
+def test_asterisk_with_ambiguous_offset():
+    assert od(bytes(16), "-w4", "-Ao") == od(bytes(20), "-w4", "-Ad")
+    with pytest.raises(MessageError, match=r"line 3: .* octal or decimal; pass -v"):
+        pasted(od(bytes(16), "-w4"))
+
+
+def test_asterisk_repeats_wrapped_row():
+    data = REQUEST[:16] + bytes(range(16)) * 3
+    text = od(data).replace(" 0c", "\n0c")
+    assert [found.data for found in pasted(text)] == [data]
 
 
 @pytest.mark.parametrize("rows", [4, 6], ids=["last", "inside"])

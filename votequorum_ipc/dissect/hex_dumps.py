@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from .extracted import GDB_TRUNCATED, Pasted, RepeatBudget, iter_lines, line_error
 
-_BYTES_PER_ROW: Final = 16
+_HEXDUMP_ROW_SIZE: Final = 16
 _MAX_ROW_LENGTH: Final = 2048
 """Maximum length of a hex dump row, including its offset and text column.
 
@@ -30,6 +30,8 @@ _CANONICAL_ROW: Final = re.compile(
 )
 # Matches rows from od and plain hexdump, such as "0000020 0003 0000".
 _OD_ROW: Final = re.compile(r"([0-9a-f]{6,7})\s(\S{1,5}(?:\s\S{1,5}){0,1000})(?!\S)", re.IGNORECASE)
+# Matches od's octal and decimal offsets. Its hex offsets have six digits.
+_OD_OFFSET: Final = re.compile(r"[0-9]{7}")
 # Matches any of the above rows with a text column, after a web page has collapsed its whitespace.
 _COLLAPSED_ROW: Final = re.compile(r"(?:0x)?([0-9a-f]{4,16}):?\s(\S+(?:\s\S+)+)", re.IGNORECASE)
 # hexdump and od end their output with a line that contains only the total size.
@@ -71,8 +73,12 @@ class _DumpParser:
         self._first_offset = 0
         self._base: int | None = None
         """The base that the offsets are written in, or None if we aren't in a dump that has offsets."""
-        self._repeated_row = b""
-        """The row to repeat, if the previous line was `*`."""
+        self._row_offset = ""
+        """The offset of the latest row, as it was written."""
+        self._row_start = 0
+        """Where that row starts in `_data`. A wrapped row continues on lines without an offset."""
+        self._repeat_size = 0
+        """The size of the row to repeat if the previous line was `*`, and otherwise 0."""
         self._is_delimited = False
         """Whether the previous line had colons or dashes between its bytes."""
         self._is_plain_hex = False
@@ -89,17 +95,19 @@ class _DumpParser:
                     number,
                     "'*' hides an unknown number of repeated rows; pass -v to od or hexdump",
                 )
-            self._repeated_row = bytes(self._data[-_BYTES_PER_ROW:])
+            self._repeat_size = len(self._data) - self._row_start
             return
         row = self._parse_row(line)
         is_final_offset = bool(row.offset) and row.offset == line
         if row.offset:
             self._seek(row.offset, is_final=is_final_offset)
+            self._row_offset = row.offset
+            self._row_start = len(self._data)
         if row.data and not self._data:
             self.dumps[number] = self._data
         self._data += row.data
         self._is_plain_hex = bool(row.data) and self._base is None
-        self._repeated_row = b""
+        self._repeat_size = 0
         if is_final_offset:
             self._start_dump(0)
             self._base = None
@@ -107,6 +115,7 @@ class _DumpParser:
     def _start_dump(self, offset: int) -> None:
         self._data = bytearray()
         self._first_offset = offset
+        self._row_start = 0
 
     def _seek(self, digits: str, *, is_final: bool) -> None:
         """Advance to the offset of a row.
@@ -115,17 +124,37 @@ class _DumpParser:
         this is the dump's final offset, in which case we raise `MessageError`.
         """
         expected = self._first_offset + len(self._data)
-        if not self._repeated_row or self._base is None:
+        size = self._repeat_size
+        if not size or self._base is None:
             self._base = _guess_base(digits, expected)
+        elif size != _HEXDUMP_ROW_SIZE and _OD_OFFSET.fullmatch(digits):
+            self._base = self._od_base(digits) or self._base
         gap = _parse_offset(digits, self._base) - expected
         if gap == 0:
             return
-        if self._repeated_row and 0 < gap <= self._budget.remaining and gap % _BYTES_PER_ROW == 0:
-            self._data += self._budget.repeat(self._repeated_row, gap // _BYTES_PER_ROW, self._number)
+        if size and 0 < gap <= self._budget.remaining and gap % size == 0:
+            self._data += self._budget.repeat(bytes(self._data[-size:]), gap // size, self._number)
         elif is_final:
             raise line_error(self._number, f"the final offset {digits!r} does not match the size of the dump")
         else:
             self._start_dump(expected + gap)
+
+    def _od_base(self, digits: str) -> int | None:
+        """Return the base in which od's offset after a `*` is a whole number of rows ahead, if any.
+
+        With narrow rows, the offsets before the `*` can be too small to reveal their base.
+        """
+        start = self._first_offset + self._row_start
+        base_by_distance = {}
+        for base in (8, 10):
+            if _parse_offset(self._row_offset, base) != start:
+                continue
+            distance = _parse_offset(digits, base) - start
+            if distance > 0 and distance % self._repeat_size == 0:
+                base_by_distance[distance] = base
+        if len(base_by_distance) > 1:
+            raise line_error(self._number, f"the offset {digits!r} can be octal or decimal; pass -v to od")
+        return next(iter(base_by_distance.values()), None)
 
     def _parse_row(self, line: str) -> _Row:
         continues_delimited = self._is_delimited and _DELIMITED_REST.fullmatch(line)
