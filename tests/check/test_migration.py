@@ -21,6 +21,7 @@ from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 DEVICE = ("device {", "model: net", "votes: 1", "net {", "host: q", "}", "}")
 CUSTOM = ("device {", "model: custom", "}")
 ONE_VOTE = ("device {", "model: custom", "votes: 1", "}")
+TWO_VOTES = ("device {", "model: custom", "votes: 2", "}")
 LMS = ("device {", "model: net", "net {", "host: q", "algorithm: lms", "}", "}")
 TRACKING = "expected_votes_tracking: 1"
 RELOAD = "install the new file on all nodes"
@@ -301,6 +302,48 @@ def test_second_vote_keeps_last_node_quorate(device):
 @pytest.mark.parametrize(("before", "after", "device"), [(3, 2, CUSTOM), (3, 2, LMS), (2, 1, DEVICE)])
 def test_shrinking_with_device_keeps_quorum(before, after, device):
     assert plan(conf(before, *device), conf(after, *device)).keeps_quorum
+
+
+LEASE_MOVE = "whenever the lease moves"
+
+
+def rolling_restart(text):
+    return text, with_totem(text, "link_mode: active")
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        pytest.param(*rolling_restart(conf(2, *TWO_VOTES)), id="restart"),
+        pytest.param(conf(2, *TWO_VOTES), conf(1, *TWO_VOTES), id="removal"),
+        pytest.param(conf(5, TRACKING, *CUSTOM), conf(4, *CUSTOM), id="stored votes"),
+    ],
+)
+def test_lease_move_risks_quorum(old, new, tmp_path):
+    result = run_from(tmp_path, old, new, "--json", "--faults", "1")
+    report = json.loads(result.stdout)
+    assert result.exit_code == 2
+    assert not report["keeps_quorum"]
+    assert report["reason"] == "moving the lease can interrupt quorum; see the warning"
+    assert LEASE_MOVE in report["warnings"][0]
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        pytest.param(*rolling_restart(conf(2, *CUSTOM)), id="own majority"),
+        pytest.param(*rolling_restart(conf(1, *TWO_VOTES)), id="single node"),
+        pytest.param(conf(5, TRACKING, *LMS), conf(4, *LMS), id="corosync-qdevice"),
+        pytest.param(conf(2, *TWO_VOTES), conf(3, *TWO_VOTES), id="no node stops"),
+    ],
+)
+def test_no_needless_lease_warning(old, new):
+    assert LEASE_MOVE not in " ".join(plan(old, new).warnings)
+
+
+def test_risky_reload_is_the_reason(tmp_path):
+    result = run_from(tmp_path, conf(2, *CUSTOM), conf(1, *CUSTOM), "--json")
+    assert json.loads(result.stdout)["reason"] == "a reload can interrupt quorum; see the warning"
 
 
 @pytest.mark.parametrize(

@@ -40,14 +40,16 @@ class Plan:
             in `not_checked`.
         not_checked: The changed keys that we don't know how to apply to a running cluster.
         warnings: What the operator must know in addition to the steps.
-        risks_quorum: Whether a reload can interrupt quorum, even if the cluster is quorate after each step.
+        risks_quorum: Whether a step can interrupt quorum, even if the cluster is quorate after each step.
             One of the warnings says why.
+        has_risky_reload: Whether a reload has that risk. Otherwise, only moving a lease can have it.
     """
 
     steps: tuple[Step, ...]
     not_checked: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
     risks_quorum: bool = False
+    has_risky_reload: bool = False
 
     @property
     def keeps_quorum(self) -> bool:

@@ -47,11 +47,13 @@ def plan_migration(old: CorosyncConf, new: CorosyncConf) -> Plan:
         return _full_stop(transition, step_text.rejected_configuration(error))
     if cluster.stored_votes.exceed_new_file and not cluster.is_quorate:
         return _full_stop(transition, step_text.too_many_expected_votes(cluster.stored_votes.tracked))
+    has_risky_reload = bool(cluster.dips) or transition.heartbeat.expires
     return Plan(
         steps,
         not_checked=tuple(transition.changed_keys(None)),
         warnings=tuple(live_warnings(transition, cluster)),
-        risks_quorum=bool(cluster.dips) or transition.heartbeat.expires,
+        risks_quorum=has_risky_reload or cluster.has_risky_lease_move,
+        has_risky_reload=has_risky_reload,
     )
 
 

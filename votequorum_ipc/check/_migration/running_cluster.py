@@ -52,6 +52,7 @@ class RunningCluster:
             before the first action, when we only assume that the cluster is quorate.
         stored_votes: The expected votes that the nodes retain.
         dips: Why the reloads so far can interrupt quorum.
+        has_risky_lease_move: Whether moving a lease off a node that stops can interrupt quorum.
         has_new_file: Whether the nodes have reloaded the new file itself.
     """
 
@@ -60,6 +61,7 @@ class RunningCluster:
         self.survives = 0
         self.stored_votes = StoredVotes(transition.old, transition.new)
         self.dips: set[Dip] = set()
+        self.has_risky_lease_move = False
         self.has_new_file = False
         self._transition = transition
         self._ping_timers = ping_timers
@@ -94,6 +96,7 @@ class RunningCluster:
 
     def stop_node(self, nodeid: int) -> None:
         self.survives = self._tolerance_without_one_of([nodeid])
+        self._check_lease_move()
 
     def start_added_node(self) -> None:
         # Unlike the running nodes, this one uses the new file's startup options, so it may reject the file.
@@ -131,9 +134,19 @@ class RunningCluster:
         for config in (self.config, self._transition.new):
             representatives.update(members[0] for members in HealthyCluster(config).node_classes())
         self.survives = self._tolerance_without_one_of(representatives)
+        self._check_lease_move()
         self.stored_votes.on_rolling_restart(
             was_quorate=was_quorate, stays_quorate=self.is_quorate, has_added_node=has_added_node
         )
+
+    def _check_lease_move(self) -> None:
+        """A lease must move before its holder stops, and no node has the device's votes meanwhile."""
+        if not self.is_quorate or not has_custom_device(self.config):
+            return
+        expected = max(self.stored_votes.highest, total_votes(self.config))
+        for config in self._configs_in_use():
+            if tolerated_failures(config, device_runs=False, expected=expected) == NO_QUORUM:
+                self.has_risky_lease_move = True
 
     def _tolerance(self, absent: Collection[int] = (), *, wait_for_all: bool = False) -> int:
         """Return the failures that the cluster tolerates if all nodes but `absent` have joined."""

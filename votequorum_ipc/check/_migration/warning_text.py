@@ -96,6 +96,11 @@ def _vote_warnings(cluster: RunningCluster) -> Iterator[str]:
             "the device's default votes fall to 0 before the quorum does; to avoid that, give the "
             "node that stays up quorum_votes: 2 instead of the device, for as long as it is alone"
         )
+    if cluster.has_risky_lease_move:
+        yield (
+            "with a Lease, the cluster can lose quorum for about a minute whenever the lease moves, because "
+            "the nodes' own votes are not a majority of the expected votes"
+        )
     if cluster.stored_votes.can_keep_overshoot:
         yield (
             "corosync can keep expecting too many votes even after a second reload, because of "

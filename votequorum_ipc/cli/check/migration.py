@@ -78,8 +78,10 @@ def _exit_status(plan: Plan, old: Report, new: Report, accepted: Collection[str]
     for number, step in enumerate(plan.steps, 1):
         if not step.is_quorate:
             return EXIT_PROBLEM, f"the cluster loses quorum in step {number}"
-    if plan.risks_quorum:
+    if plan.has_risky_reload:
         return EXIT_PROBLEM, "a reload can interrupt quorum; see the warning"
+    if plan.risks_quorum:
+        return EXIT_PROBLEM, "moving the lease can interrupt quorum; see the warning"
 
     ignored = {*accepted, *(verdict.name for verdict in old.bad)}
     new_status = new.exit_code_accepting(ignored)
