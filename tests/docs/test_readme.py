@@ -15,7 +15,7 @@ from harness.markdown import code_blocks
 from tests.samples import run_pytest, run_python
 
 TEXT = (ROOT / "README.md").read_text()
-CLIENT, *_, PROPERTY = code_blocks(TEXT, "python")
+CLIENT, REAL_CLIENT, *_, PROPERTY = code_blocks(TEXT, "python")
 
 
 def test_quickstart_on_real_corosync(shm_daemon: Daemon) -> None:
@@ -27,6 +27,12 @@ def test_quickstart_on_real_corosync(shm_daemon: Daemon) -> None:
         finally:
             process.kill()
     assert lines == ["1 votes, quorum is 1\n", "quorate: True\n"]
+
+
+def test_program_for_real_corosync(shm_daemon: Daemon) -> None:
+    assert "simulated" not in REAL_CLIENT
+    result = run_python(shm_daemon.host, REAL_CLIENT)
+    assert (result.stdout, result.stderr) == (f"node {shm_daemon.nodeid}, quorate: True\n", "")
 
 
 def test_missing_daemon_error_gives_advice(host: Host) -> None:
