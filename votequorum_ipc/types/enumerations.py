@@ -54,6 +54,8 @@ class OpenFlag(enum.IntFlag):
 class InfoFlags(OpenFlag):
     """`NodeInfo.flags` (VOTEQUORUM_INFO_* in votequorum.h).
 
+    A dead node keeps its last QDEVICE flags, so check `NodeInfo.node_state` first.
+
     Attributes:
         TWONODE: `two_node` is in effect: one vote out of two is enough for quorum.
         QUORATE: The local node has quorum, whichever node was queried.
