@@ -154,6 +154,21 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--thorough", action="store_true", help="run the tests marked `thorough` too")
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_pycollect_makeitem() -> Generator[None, object, object]:
+    """Leave only the first case of a `sweep` in `make test`, by marking the others as `extended`."""
+    collected = yield
+    if isinstance(collected, list):  # The cases of one test function.
+        cases = [case for case in collected if case.get_closest_marker("sweep") and _is_in_make_test(case)]
+        for case in cases[1:]:
+            case.add_marker(pytest.mark.extended)
+    return collected
+
+
+def _is_in_make_test(item: pytest.Item) -> bool:
+    return not item.get_closest_marker("extended") and not item.get_closest_marker("thorough")
+
+
 def pytest_itemcollected(item: pytest.Item) -> None:
     if "real_corosync" in getattr(item, "fixturenames", ()):
         item.add_marker(pytest.mark.corosync)

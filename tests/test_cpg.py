@@ -299,6 +299,7 @@ async def test_misuse_raises_specific_errors(any_daemon: AnyDaemon) -> None:
                 await joined.join("another")
 
 
+@pytest.mark.extended
 @all_backends()
 async def test_mcast_round_trip_with_libcpg(daemon: Daemon) -> None:
     async with member() as cpg:
@@ -422,6 +423,7 @@ with Cpg.initialize() as cpg:
 """
 
 
+@pytest.mark.extended
 @all_backends()
 async def test_mcast_before_close_is_delivered(
     daemon: Daemon,

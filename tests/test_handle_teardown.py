@@ -29,6 +29,8 @@ from votequorum_ipc import (
 )
 from votequorum_ipc._runtime.backend import shielded
 
+pytestmark = pytest.mark.sweep
+
 
 @pytest.fixture(params=["shm", "socket"])
 def killable_daemon(request: pytest.FixtureRequest, start_daemon: StartDaemon) -> Daemon:

@@ -24,6 +24,8 @@ from votequorum_ipc.types import NodeInfo
 from .edited_files import EDITS, FILES, SAVED_AS, Edit, edited
 from .real_parser import ADDRESSES, NAMES, RealParser
 
+pytestmark = pytest.mark.extended
+
 UNRESOLVED = re.compile(
     r"(failed to parse node|An IPV6 network requires .* for) address '[a-zA-Z][\w-]*'|is not found in /etc/"
 )
@@ -141,7 +143,6 @@ def test_udp_node_has_an_extra_link(reference_parser: RealParser) -> None:
     check(content, reference_parser)
 
 
-@pytest.mark.extended
 @settings(max_examples=20, derandomize=True)
 @given(files)
 def test_fuzzed_files_are_parsed_like_corosync(reference_parser: RealParser, content: bytes) -> None:

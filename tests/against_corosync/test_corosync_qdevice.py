@@ -20,6 +20,8 @@ from tests.qdevice.support import CAST, no, require_program
 from votequorum_ipc import Cmap, Exist, NodelistNotification, Votequorum
 from votequorum_ipc.qdevice import QuorumDevice, run_qdevice
 
+pytestmark = pytest.mark.extended
+
 QNETD = {"host": "127.0.0.1", "tls": "off", "algorithm": "ffsplit"}
 
 OURS = [sys.executable, "-m", "votequorum_ipc", "qdevice", "run", "--name", "Qdevice", "--interval", "0.2"]
@@ -159,20 +161,17 @@ def votes_with(node: Daemon, key: str, value: str, *options: str) -> bool:
     return votes
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize(("key", "value"), ALWAYS_REJECTED)
 def test_setting_stops_corosync_qdevice(node: Daemon, key: str, value: str) -> None:
     assert not votes_with(node, key, value, "-S", WIDEST_LIMITS)
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize(("key", "value"), REJECTED_BY_DEFAULT)
 def test_timer_needs_wider_limits(node: Daemon, key: str, value: str) -> None:
     assert not votes_with(node, key, value)
     assert votes_with(node, key, value, "-S", WIDEST_LIMITS)
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize(("key", "value"), ACCEPTED)
 def test_corosync_qdevice_accepts_setting(node: Daemon, key: str, value: str) -> None:
     assert votes_with(node, key, value)

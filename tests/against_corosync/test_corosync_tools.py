@@ -34,6 +34,8 @@ from votequorum_ipc import NodelistNotification, TrackFlags, Votequorum
 from votequorum_ipc.daemon import AccessRule, Simulation
 from votequorum_ipc.types import TransportName
 
+pytestmark = pytest.mark.extended
+
 QUORUMTOOL = "corosync-quorumtool"
 CMAPCTL = "corosync-cmapctl"
 CFGTOOL = "corosync-cfgtool"
@@ -153,7 +155,6 @@ async def compare_settled(real: Daemon, ours: Host, *commands: Argv) -> None:
         await trio.sleep(0.05)
 
 
-@pytest.mark.extended
 @each_transport
 @pytest.mark.parametrize(
     "config",
@@ -238,7 +239,6 @@ async def test_simulated_qdevice_matches_corosync(
             await compare_settled(real, host, *shown)
 
 
-@pytest.mark.extended
 @each_transport
 async def test_simulated_partition_matches_corosync(
     start_cluster: StartCluster, host: Host, transport: TransportName

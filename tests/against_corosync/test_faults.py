@@ -25,6 +25,8 @@ from votequorum_ipc.testing import simulated_cluster
 from votequorum_ipc.types import ValueType
 from votequorum_ipc.wire import cpg
 
+pytestmark = pytest.mark.extended
+
 SILENCE = 0.2
 """Seconds for which a call must stay pending to count as blocked."""
 
@@ -104,7 +106,6 @@ async def tracking(subject, node):
     return quorum
 
 
-@pytest.mark.extended
 async def test_frozen_node_leaves_membership_and_rejoins(open_subject):
     """A paused daemon does not respond, and its peers drop it until it resumes."""
     async with (
@@ -163,7 +164,6 @@ async def hold_membership_change(subject, votequorum):
 WITH_DEVICE = Config(nodes=(Node(1), Node(2)), device=Device(votes=1, timeout=600_000, sync_timeout=600_000))
 
 
-@pytest.mark.extended
 async def test_quorum_can_be_stale_during_membership_sync(open_subject):
     """During a membership change, a new connection gets the previous decision; an old one blocks."""
     async with (

@@ -277,6 +277,7 @@ def _quorate(cluster: Cluster) -> list[int]:
     return [nodeid for nodeid, status in statuses.items() if status is not None and status.quorate]
 
 
+@pytest.mark.extended
 async def test_concurrent_tasks_share_connection(cluster3: Cluster) -> None:
     """Each of 100 tasks receives the responses to its own requests."""
     with cluster3[1].namespace():

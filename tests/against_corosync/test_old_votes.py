@@ -17,7 +17,7 @@ from tests.qdevice.support import CAST, watch
 from votequorum_ipc import Cpg, CpgConfchg, MessageError, NodelistNotification, QuorumNotification, Votequorum
 from votequorum_ipc.qdevice import QuorumDevice
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("no_withdrawal_timeout")]
+pytestmark = [pytest.mark.extended, pytest.mark.slow, pytest.mark.usefixtures("no_withdrawal_timeout")]
 
 NEVER = 600
 """Seconds. A timeout or an interval that doesn't elapse during a test."""
@@ -47,7 +47,7 @@ async def change_vote_without_token(cluster, vq, vote):
     return (await next_of(vq, NodelistNotification)).ring_id
 
 
-@pytest.mark.parametrize("old_vote", [True, pytest.param(False, marks=pytest.mark.extended)])
+@pytest.mark.parametrize("old_vote", [True, False])
 async def test_corosync_restores_old_vote(start_cluster, old_vote):
     cluster = start_cluster(pair())
     with cluster[2].namespace():
@@ -61,7 +61,6 @@ async def test_corosync_restores_old_vote(start_cluster, old_vote):
         assert (CAST in (await vq.getinfo()).flags) is old_vote
 
 
-@pytest.mark.extended
 async def test_corosync_restores_yes_of_dead_device(start_cluster):
     cluster = start_cluster(pair(sync_timeout=1))
     with cluster[2].namespace():
@@ -73,7 +72,7 @@ async def test_corosync_restores_yes_of_dead_device(start_cluster):
             assert (await next_of(vq, QuorumNotification)).quorate
 
 
-@pytest.mark.parametrize("old_vote", [True, pytest.param(False, marks=pytest.mark.extended)])
+@pytest.mark.parametrize("old_vote", [True, False])
 async def test_device_corrects_old_vote(start_cluster, old_vote):
     cluster = start_cluster(pair())
 

@@ -16,7 +16,7 @@ from votequorum_ipc import InfoFlags
 
 from .qnetd_cluster import QNETD, QnetdCluster, with_qnetd
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.extended, pytest.mark.slow, pytest.mark.timeout(180)]
 
 LONG_TIMEOUT = 100_000
 """With this device timeout, corosync-qnetd doesn't notice a silent node before a test has ended."""
@@ -60,7 +60,6 @@ def test_2nodelms_needs_the_tie_breaker(victim, survivor, quorate, start_cluster
         cluster.wait_for([(survivor,)], quorate)
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("algorithm", ["ffsplit", "lms"])
 @pytest.mark.parametrize(("wait_for_all", "quorate"), [(0, {2}), (1, set())])
 def test_late_vote(algorithm, wait_for_all, quorate, start_cluster: StartCluster) -> None:
@@ -90,7 +89,6 @@ def test_ffsplit_needs_half_after_reload(start_cluster: StartCluster) -> None:
         cluster.wait_for([(1,)], quorate=set())
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("wait_for_all", [0, 1])
 @pytest.mark.parametrize("algorithm", ["ffsplit", "lms"])
 def test_default_timeouts_are_ok(algorithm: str, wait_for_all: int, start_cluster: StartCluster) -> None:

@@ -225,6 +225,7 @@ def test_fileno_works_with_select(vq: Votequorum) -> None:
     eventually(lambda: select.select([vq], [], [], 0) == ([], [], []))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("action", ["default", "error"])
 def test_unclosed_handle_warns_at_exit(daemon: Daemon, action: str) -> None:
     program = """

@@ -32,6 +32,8 @@ from votequorum_ipc import (
 from votequorum_ipc.blocking import Cfg, Cpg, Votequorum, watch_quorum
 from votequorum_ipc.testing import simulated_cluster_in_process
 
+pytestmark = pytest.mark.sweep
+
 UNKNOWN = 99
 
 

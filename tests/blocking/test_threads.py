@@ -25,6 +25,8 @@ from votequorum_ipc._runtime.blocking_backend import RunLock, run_blocking
 from votequorum_ipc.blocking import Cfg, Cmap, Cpg, Quorum, Votequorum
 from votequorum_ipc.ipc import connect, wait_for_any
 
+pytestmark = pytest.mark.sweep
+
 THREADS = 8
 
 

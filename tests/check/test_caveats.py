@@ -14,6 +14,8 @@ from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 
 from .configurations import conf
 
+pytestmark = pytest.mark.sweep
+
 CUSTOM = ("device {", "model: custom", "}")
 
 

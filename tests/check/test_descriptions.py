@@ -9,6 +9,8 @@ import pytest
 from votequorum_ipc.check import Bounds, check
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig, NodeConfig, TieBreaker
 
+pytestmark = pytest.mark.sweep
+
 ONE_FAULT = Bounds(faults=1)
 
 

@@ -186,6 +186,7 @@ def test_added_node_can_keep_old_quorum():
     assert list(broken_promises(old, new)) == []
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "count", [pytest.param(200, marks=pytest.mark.slow), pytest.param(10_000, marks=pytest.mark.thorough)]
 )

@@ -12,6 +12,8 @@ from votequorum_ipc.check._configuration.qdevice_keys import device_kind
 from votequorum_ipc.check.devices import DeviceKind, DeviceModel
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf, running_conf
 
+pytestmark = pytest.mark.sweep
+
 
 def device_conf(changes, model="net"):
     lines = []

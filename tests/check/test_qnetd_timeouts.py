@@ -15,6 +15,8 @@ from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 
 from .configurations import conf, run, with_totem, write
 
+pytestmark = pytest.mark.sweep
+
 
 def qnetd_conf(
     timeout: int = 10_000, sync_timeout: int = 30_000, algorithm: str = "ffsplit", nodes: int = 2
@@ -183,6 +185,7 @@ def test_ffsplit_remedy_keeps_token(token: int, is_interrupted: bool, tmp_path: 
     assert ("interrupt quorum" in remedy) is is_interrupted
 
 
+@pytest.mark.extended
 def test_late_vote_spares_a_majority(tmp_path: Path) -> None:
     report = checked(tmp_path, with_wait_for_all(qnetd_conf(40_000, nodes=4)), "--faults", "1")
     assert fatal_crashes(report) == set()

@@ -60,6 +60,7 @@ def test_repeated_sigterm_keeps_failure_status(address):
     assert "the cleanup command failed: exit status 4" in errors
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("signum", [signal.SIGTERM, signal.SIGINT], ids=["SIGTERM", "SIGINT"])
 def test_repeated_signal_keeps_success_status(address, signum):
     status, errors = signal_until_exit(["monitor", "--address", address], signum)

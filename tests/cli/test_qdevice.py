@@ -263,6 +263,7 @@ def test_full_stdout_pipe_does_not_block_voting(shell: Shell, tmp_path: Path, pi
         assert "cannot write to stdout: the output is not being read" in stderr_of(process)
 
 
+@pytest.mark.extended
 def test_closed_stdout_does_not_prevent_voting(shell: Shell) -> None:
     command = [*COMMAND, *shell.words("run", "--name", "device", "--exec", "true")]
     argv = ["sh", "-c", 'exec "$@" >&- 2>&-', "sh", *command]

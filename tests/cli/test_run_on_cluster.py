@@ -9,6 +9,8 @@ from harness.config import Config
 from tests.conftest import StartCluster
 from tests.running.support import Run
 
+pytestmark = pytest.mark.extended
+
 WORKS = ["--", "sh", "-c", "echo works; exec sleep 1000"]
 
 

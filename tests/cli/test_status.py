@@ -41,6 +41,8 @@ from .agreement import assert_matches_quorumtool
 from .command import Result, run_cli, status, votequorum_ipc
 from .quorumtool import words
 
+pytestmark = pytest.mark.sweep
+
 TWO_NODES = (Node(1), Node(2, address="192.0.2.2"))
 
 

@@ -14,6 +14,8 @@ from votequorum_ipc.testing import ClusterConfig, DeviceConfig, NodeConfig, simu
 
 from .command import run_cli
 
+pytestmark = pytest.mark.sweep
+
 CONFLICT = "uses a lease, wait_for_all prevents a failover"
 WAIT = "wait_for_all: 1"
 OWN_DEVICE = ("device {", "model: votequorum-ipc", "}")

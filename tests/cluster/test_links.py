@@ -101,6 +101,7 @@ def test_delay_follows_configuration(key, value, delay):
     assert cluster.partitions() == [(1, 2, 3)]
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 @given(st.integers(2, 5), st.data())
 def test_links_only_delay_memberships(size, data):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import cast
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -34,6 +35,8 @@ from votequorum_ipc.cluster import (
 from votequorum_ipc.errors import CsErrorCode
 from votequorum_ipc.strategies.clusters import starts
 from votequorum_ipc.types import NodelistNotification, RingId, TrackFlags
+
+pytestmark = pytest.mark.extended
 
 NODES = (1, 2, 3, 4)
 nodeids = st.sampled_from(NODES)

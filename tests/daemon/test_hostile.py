@@ -469,6 +469,7 @@ async def _send_all(service: str, transport: TransportName, sent: list[bytes]) -
         await assert_served(good_client)
 
 
+@pytest.mark.extended
 @settings(max_examples=30, deadline=None, suppress_health_check=list(HealthCheck))
 @given(
     header=st.lists(st.tuples(st.integers(0, 2062), st.integers(0, 0xFFFFFFFF)), max_size=6),

@@ -16,6 +16,8 @@ from votequorum_ipc.dissect.pasted import pasted
 from votequorum_ipc.errors import MessageError
 from votequorum_ipc.wire import votequorum
 
+pytestmark = pytest.mark.sweep
+
 REQUEST = votequorum.QDEVICE_POLL.encode(name="Example", cast_vote=1, ring_id=(1, 5))
 
 HEXDUMP = """\

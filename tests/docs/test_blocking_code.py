@@ -16,6 +16,8 @@ from harness.waiting import DEADLINE, eventually_async
 from tests.cli.command import ENVIRONMENT
 from votequorum_ipc import run_while_quorate
 
+pytestmark = pytest.mark.extended
+
 PAGE = (ROOT / "docs" / "library" / "run-while-quorate.md").read_text()
 [RECIPE] = [code for code in code_blocks(PAGE, "python") if "to_thread" in code]
 

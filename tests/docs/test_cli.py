@@ -46,6 +46,8 @@ from votequorum_ipc.types import (
     VotesChanged,
 )
 
+pytestmark = pytest.mark.extended
+
 TEXT = (ROOT / "docs" / "operations" / "cli.md").read_text()
 JSON = (ROOT / "docs" / "reference" / "json.md").read_text()
 BLOCKS = dict(console_examples(TEXT))

@@ -14,6 +14,8 @@ from tests.docs.terminals import python
 from tests.samples import run_python
 from votequorum_ipc.blocking import Cfg
 
+pytestmark = pytest.mark.extended
+
 PAGE = (ROOT / "docs" / "library" / "cmap-and-cfg.md").read_text()
 READING, WRITING, TRACKING, LINKS, STATISTICS = programs_with_output(PAGE)
 
@@ -64,19 +66,16 @@ def run_with_crash(cluster, program):
         return output
 
 
-@pytest.mark.extended
 def test_tracking_reports_crash(knet_cluster):
     program, output = TRACKING
     assert run_with_crash(knet_cluster, program) == output
 
 
-@pytest.mark.extended
 def test_link_is_down_after_crash(knet_cluster):
     program, output = LINKS
     assert run_with_crash(knet_cluster, program) == output.replace("127.0.0.", "192.0.2.")
 
 
-@pytest.mark.extended
 def test_statistics_count_crash(knet_cluster):
     """On a busy machine, a link can also go down by itself, so the exact counts vary."""
     program, _ = STATISTICS

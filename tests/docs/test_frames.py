@@ -1,8 +1,12 @@
 """Run docs/protocol/frames.md against corosync. test_examples.py runs its programs as they are printed."""
 
+import pytest
+
 from harness.host import ROOT
 from harness.markdown import programs_with_output
 from tests.samples import run_python
+
+pytestmark = pytest.mark.extended
 
 PAGE = (ROOT / "docs" / "protocol" / "frames.md").read_text()
 

@@ -60,6 +60,7 @@ def test_healthy_run_output(client, capsys):
     assert capsys.readouterr().out == HEALTHY_OUTPUT
 
 
+@pytest.mark.extended
 def test_counterexample_fails(client):
     with pytest.raises(AssertionError) as failure:
         run_counterexample()

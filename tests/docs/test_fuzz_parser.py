@@ -65,6 +65,7 @@ def test_counterexample_fails():
         load(FIRST_PROGRAM)["test_malformed_message"].hypothesis.inner_test(shown["message"])
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", ["test_valid_message", "test_padding_is_ignored"])
 def test_well_formed_messages_pass(name):
     seed(0)(load(PROGRAM)[name])()
@@ -92,6 +93,7 @@ def test_fixed_parser_passes(name):
     seed(0)(load(COMPLETE_FILE)[name])()
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 def test_kept_counterexample_fails(tmp_path):
     output = run_pytest(KEPT_PROGRAM, tmp_path)

@@ -9,6 +9,8 @@ from harness.host import ROOT
 from harness.markdown import code_blocks
 from tests.docs.terminals import python, serve
 
+pytestmark = pytest.mark.extended
+
 PAGE = (ROOT / "docs" / "library" / "groups.md").read_text()
 [SHARE] = [code for code in code_blocks(PAGE, "python") if "example-value" in code]
 

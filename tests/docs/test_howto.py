@@ -25,6 +25,8 @@ from tests.docs.terminals import python
 from tests.samples import run_pytest
 from votequorum_ipc import blocking
 
+pytestmark = pytest.mark.extended
+
 LIBRARY = ROOT / "docs" / "library"
 ENVIRONMENT = {
     **os.environ,
@@ -141,7 +143,6 @@ def test_watch_example_reports_quorum_loss(served: Served) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.extended
 def test_service_only_stops_if_isolated(start_cluster) -> None:
     """The timeouts are long enough for the watchers to report UNKNOWN in each failover."""
     cluster = start_cluster(Config(nodes=(Node(1), Node(2), Node(3)), totem={"token": 2500}))
@@ -171,7 +172,6 @@ def test_example_script_reports_quorum(served: Served) -> None:
     assert (done.stdout, done.stderr, done.returncode) == ("quorate\n", "", 0)
 
 
-@pytest.mark.extended
 def test_example_fails_without_quorum_provider(start_daemon) -> None:
     """Such a daemon claims to be quorate, even on an isolated node."""
     daemon = start_daemon(Config(provider=None))
@@ -224,7 +224,6 @@ def test_alert_example_sends_mail(served: Served, tmp_path: Path) -> None:
     ]
 
 
-@pytest.mark.extended
 def test_device_example_exits_1_without_corosync(host: Host, tmp_path: Path) -> None:
     done = run(host, sys.executable, "-c", block("../operations/lease"), str(tmp_path / "lock"))
     assert done.stderr.startswith("the device cannot vote: corosync is not running here")
@@ -239,7 +238,6 @@ def test_status_command_shows_who_holds_the_lease(served: Served, tmp_path: Path
     assert on_host(served.host, "qdevice", "unregister").returncode == 0
 
 
-@pytest.mark.extended
 def test_pytest_example_passes(tmp_path: Path) -> None:
     stdout = run_pytest(block("run-while-quorate", index=3), tmp_path)
     assert "1 passed" in stdout, stdout

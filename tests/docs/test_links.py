@@ -10,6 +10,8 @@ import pytest
 
 from harness.host import ROOT
 
+pytestmark = pytest.mark.extended
+
 DOCUMENTS = sorted(
     document
     for pattern in ("*.md", "docs/**/*.md", "fuzz/**/*.md", "protocol_specs/*.md", "examples/**/*.md")

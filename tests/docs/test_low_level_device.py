@@ -16,6 +16,8 @@ from tests.docs.terminals import expect, python, serve
 from votequorum_ipc import InfoFlags, QuorumNotification
 from votequorum_ipc.blocking import Votequorum
 
+pytestmark = pytest.mark.extended
+
 PROGRAM = (ROOT / "examples" / "low_level_device.py").read_text()
 PAGE = (ROOT / "docs" / "library" / "low-level-device.md").read_text()
 HOUR_IN_MS = 3_600_000
@@ -64,7 +66,6 @@ def test_device_polls_after_new_ring(start_cluster):
         assert [node.status().quorate for node in cluster] == [True, False]
 
 
-@pytest.mark.extended
 def test_device_corrects_old_vote(start_cluster):
     """The test changes the vote while the token is lost, as a decision that uses the network would."""
     program = PROGRAM.replace("POLL_INTERVAL = 2", "POLL_INTERVAL = 1800")
@@ -84,7 +85,6 @@ def test_device_corrects_old_vote(start_cluster):
     assert decisions == [True, False, True, False]
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 def test_interrupt_unregisters_device(start_daemon, transport):
     node = start_daemon(Config(transport=transport, device=Device(votes=1)))
@@ -115,7 +115,6 @@ Votequorum.qdevice_poll = interrupted_poll
 """
 
 
-@pytest.mark.extended
 def test_interrupt_during_poll_unregisters_device(start_daemon):
     node = start_daemon(Config(device=Device(votes=1)))
     node.run([sys.executable, "-c", INTERRUPT_FIRST_POLL + PROGRAM], check=True)
@@ -137,7 +136,6 @@ Votequorum.qdevice_register = interrupted_registration
 """
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("example", ["low_level_device.py", "votequorum_client.py"])
 def test_interrupted_registration_is_removed(start_daemon, example):
     node = start_daemon(Config(device=Device(votes=1)))
@@ -161,7 +159,6 @@ Votequorum.qdevice_register = rejected_registration
 """
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("example", ["low_level_device.py", "votequorum_client.py"])
 def test_rejected_copy_leaves_registration(start_daemon, example):
     """If two copies register concurrently, corosync rejects one, which must not unregister the other."""
@@ -181,7 +178,6 @@ def crash(node):
     node.kill()
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("fault", [crash, unregister])
 def test_error_in_nursery_is_reported(start_daemon, fault):
     node = start_daemon(Config(device=Device(votes=1)))
@@ -193,7 +189,6 @@ def test_error_in_nursery_is_reported(start_daemon, fault):
     assert process.returncode == 1
 
 
-@pytest.mark.extended
 def test_error_outside_nursery_is_reported(start_daemon):
     node = start_daemon(Config(device=Device(votes=1)))
     with node.namespace(), Votequorum.initialize() as vq:

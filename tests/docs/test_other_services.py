@@ -100,6 +100,7 @@ def test_usbguard_example_decodes_recorded_event():
     assert (rules.error, rules.protobuf[16:]) == (0, b"allow id 1d6b:0002")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("rules", [40, 4000])
 def test_usbguard_example_lists_large_policy(host, start_usbguard, rules):
     start_usbguard(rules)

@@ -48,7 +48,7 @@ settings.load_profile("quick")
 """Settings that skip hypothesis's `explain` phase, which would take most of the time."""
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_property_example_finds_bug(tmp_path: Path) -> None:
     said = run_pytest(QUICK_PROFILE + PROPERTY, tmp_path)
     assert "response=Frame('quorum','getquorateresponse',{'error':0,'quorate':1}" in re.sub(

@@ -11,6 +11,8 @@ from harness.waiting import DEADLINE, eventually
 from tests.cli.command import votequorum_ipc
 from tests.conftest import StartCluster, StartDaemon
 
+pytestmark = pytest.mark.extended
+
 TEXT = (ROOT / "docs" / "operations" / "restoring-quorum.md").read_text()
 
 NO_DEVICE = "No quorum device"

@@ -10,7 +10,7 @@ from harness.waiting import DEADLINE
 from tests.docs.terminals import expect, python, serve
 from tests.samples import run_pytest
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.extended, pytest.mark.slow]
 
 PAGE = (ROOT / "docs" / "library" / "run-while-quorate.md").read_text()
 PROGRAM, _, SIGTERM_PROGRAM, TEST_FILE = code_blocks(PAGE, "python")
@@ -29,7 +29,6 @@ def test_work_restarts_after_heal(host):
         expect(program, restarted)
 
 
-@pytest.mark.extended
 def test_work_runs_under_trio(host):
     run = re.search(r"`(trio\.run\(.*?)`", PAGE)[1]
     program = PROGRAM.replace("asyncio.run(run_while_quorate(work))", run).replace("asyncio", "trio")
@@ -37,7 +36,6 @@ def test_work_runs_under_trio(host):
         expect(process, "working\nworking\n")
 
 
-@pytest.mark.extended
 def test_lock_waits_at_first(host):
     with serve(host), python(host, "-c", LOCK_PROGRAM) as program:
         expect(program, LOCK_OUTPUT)

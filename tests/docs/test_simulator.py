@@ -8,11 +8,15 @@ import subprocess
 import sys
 import time
 
+import pytest
+
 from harness import leftovers
 from harness.host import ROOT, Host
 from harness.markdown import code_blocks
 from harness.waiting import eventually
 from tests.samples import run_python
+
+pytestmark = pytest.mark.extended
 
 TEXT = (ROOT / "docs" / "reference" / "api" / "daemon.md").read_text()
 NAMES, CLOCK = code_blocks(TEXT, "python")

@@ -19,6 +19,8 @@ from harness.waiting import DEADLINE, eventually
 from votequorum_ipc import DispatchFlags, NodeInfo, Quorum, QuorumNotification, TryAgain, Votequorum, blocking
 from votequorum_ipc.types import QuorumEvent, VotequorumEvent
 
+pytestmark = pytest.mark.extended
+
 EXAMPLE = ROOT / "examples" / "votequorum_client.py"
 PAGE = (ROOT / "docs" / "library" / "use-the-client.md").read_text()
 NAMES = ["query", "events", "failures", "vote", "callbacks", "quorum"]
@@ -70,7 +72,6 @@ def test_callbacks_documented(rows, client):
     }
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("name", NAMES)
 def test_with_detection_delay(name, capsys):
     program, output = PROGRAMS[name]
@@ -114,7 +115,6 @@ class RealFaults:
         self._cluster[nodeid].kill()
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("name", NAMES)
 def test_on_real_nodes(name, start_cluster, capsys):
     program, output = PROGRAMS[name]

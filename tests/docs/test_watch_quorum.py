@@ -6,6 +6,8 @@ from harness.host import ROOT
 from harness.markdown import code_blocks
 from tests.docs.terminals import expect, python, serve
 
+pytestmark = pytest.mark.extended
+
 PAGE = (ROOT / "docs" / "library" / "watch-quorum.md").read_text()
 PROGRAM = code_blocks(PAGE, "python")[0]
 [OUTPUT] = code_blocks(PAGE, "console")

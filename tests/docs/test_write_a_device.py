@@ -12,6 +12,8 @@ from tests.docs.terminals import expect, python, serve
 from tests.samples import run_pytest
 from votequorum_ipc import InfoFlags
 
+pytestmark = pytest.mark.extended
+
 PAGE = (ROOT / "docs" / "library" / "write-a-device.md").read_text()
 
 
@@ -59,18 +61,15 @@ def run_device_test(device, directory):
     return run_pytest(TEST, directory)
 
 
-@pytest.mark.extended
 def test_exclusive_device_passes(tmp_path):
     assert "1 passed" in run_device_test(DEVICE, tmp_path)
 
 
-@pytest.mark.extended
 def test_split_brain_fails(tmp_path):
     device = DEVICE.replace("decision = 1 in view.members", "decision = True")
     assert block("assert [True, True]") in run_device_test(device, tmp_path)
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize(("decision", "result"), [("2 in view.members", "1 passed"), ("True", "1 failed")])
 def test_slow_callback(tmp_path, decision, result):
     """A reader's callback takes time, and may prefer either node, but must be exclusive."""
@@ -97,7 +96,6 @@ def stop_voting_device(node, program, number):
         return device.returncode, output
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("program", [DEVICE, ASYNCIO_DEVICE], ids=["trio", "asyncio"])
 def test_ctrl_c_withdraws_vote(node, program):
     _, output = stop_voting_device(node, program, signal.SIGINT)
@@ -105,14 +103,12 @@ def test_ctrl_c_withdraws_vote(node, program):
     assert not node.info()["flags"] & InfoFlags.QDEVICE_REGISTERED
 
 
-@pytest.mark.extended
 def test_unhandled_sigterm_leaves_vote(node):
     status, _ = stop_voting_device(node, DEVICE, signal.SIGTERM)
     assert status == -signal.SIGTERM
     assert is_voting(node)
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT], ids=["SIGTERM", "SIGINT"])
 @pytest.mark.parametrize("program", [TRIO_SERVICE, ASYNCIO_SERVICE], ids=["trio", "asyncio"])
 def test_handled_signal_withdraws_vote(node, program, number):

@@ -14,6 +14,8 @@ from votequorum_ipc.ring.buffer import Ring
 from votequorum_ipc.strategies.cases import Act, Frame, FrameBurst, RingBurst, ServerScript
 from votequorum_ipc.strategies.messages import MESSAGES
 
+pytestmark = pytest.mark.extended
+
 RINGS = RingBurst(100, (24, 24), seed=0, count=5)
 
 

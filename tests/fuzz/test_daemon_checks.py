@@ -17,6 +17,8 @@ from votequorum_ipc import Library, Timeout
 from votequorum_ipc.blocking import Votequorum
 from votequorum_ipc.strategies.cases import Bell, Close, Connect
 
+pytestmark = pytest.mark.extended
+
 CONNECT = Connect(0, "votequorum")
 TRIGGER = Bell(0, 1)
 HARMLESS = (CONNECT,)

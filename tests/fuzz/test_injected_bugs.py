@@ -29,6 +29,8 @@ from votequorum_ipc.wire import Layout
 from votequorum_ipc.wire.fields import BytesOf, CharArray, ListOf, MarName, RestOfMessage, Tupled
 from votequorum_ipc.wire.setup import CONNECTION_RESPONSE
 
+pytestmark = pytest.mark.extended
+
 SEED = 1
 
 

@@ -17,6 +17,8 @@ from votequorum_ipc.strategies.cases import (
     Truncate,
 )
 
+pytestmark = pytest.mark.extended
+
 TARGETS = find_targets()
 
 

@@ -31,6 +31,8 @@ from votequorum_ipc.strategies import cases, fuzz_settings
 from votequorum_ipc.strategies.cases import Send
 from votequorum_ipc.wire import votequorum
 
+pytestmark = pytest.mark.sweep
+
 NAME = f"server-runs-{os.getpid()}"
 ADDRESS = f"@{NAME}"
 TRIGGER = Send(0, votequorum.SETEXPECTED.encode(expected_votes=1))

@@ -325,6 +325,7 @@ async def echo_forever(node, address, state):
             await cpg.mcast(b"again")
 
 
+@pytest.mark.extended
 @pytest.mark.usefixtures("short_limits")
 @pytest.mark.parametrize("application", [reconnect_without_sleep, retry_without_sleep, echo_forever])
 def test_loop_without_sleep_fails(application):
@@ -332,6 +333,7 @@ def test_loop_without_sleep_fails(application):
         check(event("kill", 1), application=application, settle_time=2)
 
 
+@pytest.mark.extended
 def test_slow_busy_loop_fails(monkeypatch):
     monkeypatch.setattr(virtual_loop, "_MAX_ITERATIONS", math.inf)
     monkeypatch.setattr(virtual_loop, "_MAX_CPU_TIME", 0.05)
@@ -461,6 +463,7 @@ for mistake in retry_forever, ignore_cancellation, wait_for_thread:
 """
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 def test_application_that_never_exits_fails():
     """The tasks stay suspended, which must disturb neither later runs nor the interpreter's exit."""
@@ -621,6 +624,7 @@ def test_cpg_message_takes_no_time(spins):
     assert received_at == [0]
 
 
+@pytest.mark.extended
 def test_replay_matches_hypothesis():
     def record():
         log = []
@@ -666,6 +670,7 @@ def test_time_module_is_virtual_in_one_thread():
     assert start <= in_thread[0] <= time.monotonic()
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 def test_lock_moves_in_virtual_time():
     async def serve(node, address, holders):

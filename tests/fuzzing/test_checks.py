@@ -29,7 +29,7 @@ from votequorum_ipc.strategies.cases import (
 )
 from votequorum_ipc.wire import votequorum
 
-pytestmark = pytest.mark.usefixtures("without_symbols")
+pytestmark = [pytest.mark.sweep, pytest.mark.usefixtures("without_symbols")]
 
 NAME = f"checks-{os.getpid()}"
 ADDRESS = f"@{NAME}-{{service}}"
@@ -98,6 +98,7 @@ def test_shm_files_are_removed_after_server_crash(c_server, transport, monkeypat
     assert our_files() <= before
 
 
+@pytest.mark.extended
 @both_transports
 def test_correct_server_passes(c_server, transport):
     @few
@@ -154,6 +155,7 @@ def test_buggy_client_fails_and_fixed_one_passes(c_client, private_network, tran
     assert our_files() <= before
 
 
+@pytest.mark.extended
 @both_transports
 def test_correct_c_client_passes_the_fuzz_check(c_client, private_network, transport):
     @few

@@ -14,7 +14,7 @@ from harness.markdown import code_blocks
 from votequorum_ipc.fuzzing import check_client
 from votequorum_ipc.strategies import Call, fuzz_settings, server_scripts
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("without_symbols")]
+pytestmark = [pytest.mark.extended, pytest.mark.slow, pytest.mark.usefixtures("without_symbols")]
 
 few = settings(fuzz_settings, max_examples=15, phases=[Phase.generate], database=None)
 
@@ -47,7 +47,6 @@ def test_tracking_client_passes_guide(client):
     planted.seeded(guide, "client", 1)()
 
 
-@pytest.mark.extended
 def test_tracking_client_passes_scripted_actions(client):
     """Only scripts that are generated without `messages` have actions."""
 

@@ -233,6 +233,7 @@ def test_fuzzer_uses_user_supplied_field_values():
     assert first(attacks(services=[store], damage=False), lambda steps: expected in sent(steps))
 
 
+@pytest.mark.extended
 def test_field_with_known_values_can_be_overwritten():
     store = wire.ServiceMessages("store")
     store.request("open", 1, "handle" / c.Int32un)

@@ -27,6 +27,8 @@ from votequorum_ipc.qdevice import Lease, run_qdevice
 from votequorum_ipc.strategies import Happening
 from votequorum_ipc.testing import DeviceConfig, configuration
 
+pytestmark = pytest.mark.sweep
+
 WORK_TIME = 0.05
 """Long enough for a whole run to pass if the clock doesn't wait."""
 
@@ -410,6 +412,7 @@ def test_endless_job_fails_beside_heartbeat(stop):
         check(work)
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 def test_thread_that_polls_daemon_fails(stop, monkeypatch):
     """If the thread were left alone, it would miss most of the faults."""

@@ -276,6 +276,7 @@ def test_case_is_printed_without_repr_call():
     assert "".join(parts) == "ServerScript(cut=3, nodes=5)"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "strategy", [attacks(services=["quorum"], damage=False), server_scripts("shm", damage=False)]
 )
@@ -339,6 +340,7 @@ def test_waiting_leaves_time_to_shrink(program, is_short):
     assert "number=17," in report_of(check)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("length", "limit"), [(5, time_limits.EARLY_LIMIT), (6, time_limits.SHRINK_LIMIT)])
 def test_only_short_attack_is_reported_early(program, monkeypatch, length, limit):
     """The shrinker has plenty to try, but the attack stays the same."""
@@ -362,6 +364,7 @@ def test_only_short_attack_is_reported_early(program, monkeypatch, length, limit
     assert limit < last - first < limit + 5
 
 
+@pytest.mark.extended
 def test_progress_postpones_early_report(program):
     @shrinking
     @given(LONG_LISTS.filter(is_bad))

@@ -16,6 +16,8 @@ from votequorum_ipc.fuzzing._shrinking.hypothesis_internals import format_case
 from votequorum_ipc.strategies import ServerScript, cases, fuzz_settings, server_scripts
 from votequorum_ipc.wire.setup import CONNECTION_REQUEST
 
+pytestmark = pytest.mark.sweep
+
 ADDRESS = f"@warnings-{os.getpid()}-{{service}}"
 PYTHON = [sys.executable, "-IS", "-c"]
 

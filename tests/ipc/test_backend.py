@@ -19,6 +19,8 @@ from votequorum_ipc._runtime.backend import current_time, move_on_after, shielde
 from votequorum_ipc._runtime.tasks import run_with_background_task
 from votequorum_ipc.ipc import Connection, connect, wait_for_any
 
+pytestmark = pytest.mark.sweep
+
 FOREVER = 10**6
 
 

@@ -5,8 +5,12 @@ import inspect
 import re
 from pathlib import Path
 
+import pytest
+
 import votequorum_ipc
 from votequorum_ipc.ipc import Connection
+
+pytestmark = pytest.mark.extended
 
 PACKAGE = Path(votequorum_ipc.__file__).parent
 SECTION = "# --- for the rest of the package ---"

@@ -30,6 +30,8 @@ from votequorum_ipc._runtime.backend import checkpoint, current, move_on_after
 from votequorum_ipc.cmap import VALUE_MAXLEN
 from votequorum_ipc.ipc.transport import FLOW_CONTROL_PAUSED, FLOW_CONTROL_TRY_AGAIN
 
+pytestmark = pytest.mark.sweep
+
 KEY = "order.counter"
 
 NUMBER_SIZE = 8

@@ -32,6 +32,8 @@ from votequorum_ipc import CsError, DispatchFlags, ExpectedVotesNotification, No
 from votequorum_ipc._runtime.backend import shielded
 from votequorum_ipc.ipc import Connection, connect
 
+pytestmark = pytest.mark.sweep
+
 ASYNCIO_ONLY = {
     "trio": "tests/ipc/test_cancel_trio.py does it",
     "blocking": "only a timeout can cancel a call, which tests/blocking/test_handle.py does",

@@ -38,6 +38,8 @@ from votequorum_ipc.daemon import TransportName
 from votequorum_ipc.daemon.server import TRANSPORTS
 from votequorum_ipc.testing import simulated_cluster
 
+pytestmark = pytest.mark.sweep
+
 
 class CancelAt(trio.abc.Instrument):
     """Cancels a scope the nth time that a task is suspended. 0 means before the task starts."""

@@ -18,6 +18,8 @@ from votequorum_ipc import BadHandle, Cfg, Cmap, Cpg, DispatchFlags, Votequorum,
 from votequorum_ipc._runtime.forking import close_in_child
 from votequorum_ipc.ipc import wait_for_any
 
+pytestmark = pytest.mark.sweep
+
 
 def resumes_await(frame, event):
     """Whether a coroutine is continuing an `await`. A profiler sees a call, but no signal handler runs."""
@@ -99,6 +101,7 @@ def test_ctrl_c_in_votequorum_calls(any_daemon, calls):
     interrupt_everywhere(Votequorum, calls, check)
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 def test_ctrl_c_in_dependent_requests(shm_daemon):
     async def list_keys(cmap):

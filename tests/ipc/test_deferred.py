@@ -37,6 +37,8 @@ from votequorum_ipc._runtime.polling import new_poller
 from votequorum_ipc.ipc import Connection, connect
 from votequorum_ipc.wire import message_id
 
+pytestmark = pytest.mark.extended
+
 MINUTE = 60.0
 """The delay, in seconds. corosync can take this long if the network is flapping."""
 

@@ -122,6 +122,7 @@ def test_dead_daemon_is_not_reported_as_a_shm_problem() -> None:
         assert not contains_all(diagnosis.shared_memory_missing(ours, "/x"), "/dev/shm")
 
 
+@pytest.mark.extended
 @pytest.mark.real_root
 def test_access_error_shows_host_uid(daemon: Daemon) -> None:
     """In a user namespace, the error names the uid that the daemon sees."""

@@ -27,6 +27,8 @@ from votequorum_ipc.ipc import event_queue, exchange
 from votequorum_ipc.testing import simulated_cluster
 from votequorum_ipc.types import TransportName
 
+pytestmark = pytest.mark.sweep
+
 CHANGES = 1000
 
 

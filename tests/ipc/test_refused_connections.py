@@ -23,6 +23,8 @@ from votequorum_ipc import Access, Cmap, InvalidParam, Library, Quorum, QuorumTy
 from votequorum_ipc.ipc import connect
 from votequorum_ipc.wire.setup import CONNECTION_RESPONSE
 
+pytestmark = pytest.mark.sweep
+
 ASK = """
 import os, sys, trio
 from votequorum_ipc import CsError, Votequorum

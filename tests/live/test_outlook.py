@@ -12,6 +12,8 @@ from votequorum_ipc.live.outlook import outlook
 from votequorum_ipc.testing import SimulatedClusterProxy, simulated_cluster_in_thread
 from votequorum_ipc.types import ClusterStatus
 
+pytestmark = pytest.mark.sweep
+
 CONFIGURATIONS = {
     "two nodes": ClusterConfig.of(2),
     "two_node": ClusterConfig.of(2, two_node=True),

@@ -18,6 +18,8 @@ from votequorum_ipc.testing import SimulatedClusterProxy, simulated_cluster_in_t
 
 from .driver import AppDriver, FakeDevice, drive_app, in_asyncio, rows_of
 
+pytestmark = pytest.mark.extended
+
 SCREENS = Path(__file__).parent / "screens"
 
 

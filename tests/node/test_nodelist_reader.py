@@ -87,6 +87,7 @@ async def assert_never_mixed(address, switch_node_list):
             assert keys in (old, new)
 
 
+@pytest.mark.extended
 async def test_corosync_reload_during_read(start_daemon):
     daemon = start_daemon(Config())
     lists = itertools.cycle([[node(2), node(1), node(3)], [node(1), node(3)]])
@@ -94,6 +95,7 @@ async def test_corosync_reload_during_read(start_daemon):
         await assert_never_mixed(None, lambda: reload(daemon, next(lists)))
 
 
+@pytest.mark.extended
 async def test_simulated_reload_during_read():
     async with simulated_cluster(4) as cluster:
         cluster.kill(1)

@@ -79,6 +79,7 @@ def running_margin(config: ClusterConfig, absent: Collection[int] = (), name: st
     return margin
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 @settings(max_examples=100, deadline=None)
 @given(layouts())

@@ -18,6 +18,7 @@ from votequorum_ipc.qdevice import run_qdevice
 from votequorum_ipc.testing import simulated_cluster
 
 pytestmark = [
+    pytest.mark.extended,
     pytest.mark.skipif(
         not schedule.CAN_SEED_SCHEDULER, reason="this trio has no hooks to seed its scheduler"
     ),
@@ -116,7 +117,6 @@ def test_watcher_detects_hang(name):
     run_slowly(name, 0.7, program)
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize(
     ("turn", "timeout"), [(0.01, 0), (0.03, 0), (0.03, 0.5), (0.1, 0), (0.1, 0.5), (0.7, 0)]
 )
@@ -138,7 +138,6 @@ def test_polling_detects_hung_handshake(name, turn, timeout):
     run_slowly(name, turn, program)
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("timeout", [0, 0.5])
 def test_uneven_polling_detects_hang(name, timeout):
     """The handshake times out just before a long pause, so the next call must confirm the alarm."""
@@ -158,7 +157,6 @@ def test_uneven_polling_detects_hang(name, timeout):
     run_slowly(name, 0.01, program)
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("timeout", [0, 0.5])
 def test_old_handshake_timeout_is_not_reported(name, timeout):
     """corosync recovers during the long pause."""
@@ -233,7 +231,6 @@ def test_cluster_status_keeps_its_progress(name):
     run_slowly(name, 0.7, program)
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize(("turn", "is_stopped"), [(0.7, False), (1.5, True)])
 def test_work_stops_only_beyond_limit(name, turn, is_stopped, caplog):
     """If the function has to stop, the log must not blame only corosync."""

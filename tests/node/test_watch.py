@@ -183,6 +183,7 @@ async def test_queued_changes_are_kept_if_daemon_dies(
     assert (view.state, type(lost)) == (UNKNOWN, Lost)
 
 
+@pytest.mark.extended
 async def test_changes_match_libquorum(cluster3: Cluster) -> None:
     """Each change is reported exactly once, in order."""
     node = cluster3[3]

@@ -36,6 +36,8 @@ from votequorum_ipc.ipc import wait_for_any
 from votequorum_ipc.node.follow import Follower
 from votequorum_ipc.testing import simulated_cluster
 
+pytestmark = pytest.mark.sweep
+
 short_timeouts = pytest.mark.parametrize("timeout", [0, 0.01, 0.9, 2])
 INTERVAL = 0.25
 

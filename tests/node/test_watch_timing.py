@@ -291,6 +291,7 @@ async def test_busy_daemon_is_retried_every_100_ms(
     assert [later - earlier for earlier, later in pairwise(times[:4])] == pytest.approx([0.1] * 3)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("patience", [0.5, 5])
 async def test_watcher_reconnects_if_its_query_never_succeeds(
     patience: float, autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch

@@ -110,6 +110,7 @@ def test_qdevice_keeps_voting_after_upgrade(tmp_path: Path) -> None:
             program.says("votes: ")
 
 
+@pytest.mark.extended
 def test_exporter_reconnects_after_upgrade(tmp_path: Path) -> None:
     exporter = ["-m", "votequorum_ipc", "exporter", "--listen", "127.0.0.1:0"]
     with simulated_cluster_in_thread(nodes=3) as cluster:

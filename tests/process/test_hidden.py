@@ -15,7 +15,7 @@ from harness.skipping import NOBODY, skip_unavailable
 from harness.waiting import DEADLINE
 from tests.cli.command import ENVIRONMENT
 
-pytestmark = [pytest.mark.real_root, pytest.mark.slow]
+pytestmark = [pytest.mark.sweep, pytest.mark.real_root, pytest.mark.slow]
 
 FAMILY = Path(__file__).with_name("family.py")
 
@@ -66,11 +66,7 @@ CHAINS = {
 all_chains = pytest.mark.parametrize("chain", CHAINS.values(), ids=CHAINS)
 all_kernels = pytest.mark.parametrize(
     ("hidepid", "kernel"),
-    [
-        (2, ""),
-        pytest.param(1, "", marks=pytest.mark.extended),
-        pytest.param(2, WITHOUT_CHILDREN_FILES, marks=pytest.mark.extended),
-    ],
+    [(2, ""), (1, ""), (2, WITHOUT_CHILDREN_FILES)],
     ids=["invisible", "noaccess", "no CONFIG_PROC_CHILDREN"],
 )
 

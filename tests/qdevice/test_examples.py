@@ -357,6 +357,7 @@ def test_example_unregisters_device_on_sigterm(
         assert not flags() & (REGISTERED | ALIVE | CAST)
 
 
+@pytest.mark.extended
 async def test_callback_error_is_logged_once(tmp_path: Path) -> None:
     """The device casts no vote until the callback succeeds."""
     directory = tmp_path / "gone"

@@ -118,6 +118,7 @@ async def test_yes_is_not_repeated_after_one_second(mock_clock, cluster, device)
     assert not is_quorate(cluster)
 
 
+@pytest.mark.extended
 @both_votes
 @pytest.mark.parametrize("steps", range(12))
 async def test_correction_survives_cancellation(cluster, device, old_vote, steps):

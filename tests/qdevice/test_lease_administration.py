@@ -25,7 +25,7 @@ from votequorum_ipc.testing import simulated_cluster
 
 from .support import Store
 
-pytestmark = pytest.mark.usefixtures("without_logging")
+pytestmark = [pytest.mark.extended, pytest.mark.usefixtures("without_logging")]
 
 
 def cluster_config(node_votes, device_votes, expected_votes=None):

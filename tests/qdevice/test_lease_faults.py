@@ -27,7 +27,7 @@ from votequorum_ipc.qdevice import Lease, run_qdevice
 from votequorum_ipc.strategies import Happening, fuzz_settings, happenings
 from votequorum_ipc.testing import DeviceConfig, SimulatedCluster, configuration
 
-pytestmark = pytest.mark.usefixtures("without_logging")
+pytestmark = [pytest.mark.extended, pytest.mark.usefixtures("without_logging")]
 
 CONFIGS = {
     "2+1": configuration(2, {"device": DeviceConfig()}),

@@ -54,6 +54,8 @@ from votequorum_ipc.testing import SimulatedCluster, simulated_cluster
 
 from .support import ALIVE, CAST, MASTER_WINS, NONE, REGISTERED, yes
 
+pytestmark = pytest.mark.sweep
+
 INTERVAL = 0.01
 
 

@@ -209,6 +209,7 @@ async def test_ballot_reports_held_vote(mock_clock, cluster, caplog):
     assert caplog.text.count("held back") == 1
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("steps", range(30))
 @pytest.mark.parametrize("has_token", [True, False])
 async def test_probe_survives_cancellation(cluster, device, has_token, steps):

@@ -17,6 +17,8 @@ from harness.host import ROOT
 from harness.markdown import code_blocks
 from harness.waiting import DEADLINE, eventually
 
+pytestmark = pytest.mark.extended
+
 EXAMPLE = ROOT / "examples" / "run" / "floating-address"
 ETH_P_ALL = 3
 

@@ -457,6 +457,7 @@ async def _permissions_during(permit: LockPermit, seconds: float) -> list[Permis
     return permissions
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("nodes", "down", "stall"), [(2, (), 3), (2, (), 15), (4, (4,), 8)])
 async def test_stall_in_majority_keeps_lock(virtual_time, nodes, down, stall) -> None:
     async with (
@@ -607,6 +608,7 @@ async def test_plain_takeover_blames_no_membership_change(virtual_time) -> None:
         assert "membership" not in "".join(reasons)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("model", "algorithm", "fenced", "warnings"),
     [

@@ -20,6 +20,8 @@ from votequorum_ipc import run_while_quorate
 from votequorum_ipc._runtime.backend import checkpoint, current, move_on_after
 from votequorum_ipc.qdevice import run_qdevice
 
+pytestmark = pytest.mark.sweep
+
 in_asyncio = all_backends(without={"blocking": TASKS, "trio": "it calls the function directly"}, uvloop=True)
 
 variable = contextvars.ContextVar("variable", default="unset")
@@ -56,7 +58,7 @@ def call_in_library(request, threaded_pair):
     return partial(request.param, threaded_pair)
 
 
-@pytest.fixture(params=[call_directly, call_as_work, call_as_vote], ids=["plain", "work", "vote"])
+@pytest.fixture(params=[call_as_work, call_as_vote, call_directly], ids=["work", "vote", "plain"])
 def call(request, threaded_pair):
     """Like `call_in_library`, but the test must also pass with a plain `await`."""
     return partial(request.param, threaded_pair)

@@ -30,6 +30,8 @@ from votequorum_ipc.ipc import connect
 from votequorum_ipc.qdevice import QuorumDevice, run_qdevice
 from votequorum_ipc.testing import simulated_cluster, simulated_cluster_in_thread
 
+pytestmark = pytest.mark.sweep
+
 OPENERS = {
     "votequorum": Votequorum.initialize,
     "quorum": Quorum.initialize,

@@ -13,6 +13,8 @@ from votequorum_ipc.daemon import open_server
 from votequorum_ipc.qdevice import run_qdevice
 from votequorum_ipc.testing import simulated_cluster, simulated_cluster_in_thread
 
+pytestmark = pytest.mark.sweep
+
 ERRORS = {
     "error": partial(LookupError, "second"),
     "exit": partial(SystemExit, "second"),

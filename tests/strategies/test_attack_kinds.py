@@ -25,6 +25,8 @@ from votequorum_ipc.wire import FuzzHints, ServiceMessages
 from votequorum_ipc.wire.fields import CharArray
 from votequorum_ipc.wire.setup import CONNECTION_REQUEST
 
+pytestmark = pytest.mark.extended
+
 # Services with few fields are much faster to generate than corosync's.
 LAMP = ServiceMessages("lamp")
 DIM = LAMP.request("dim", 1, "level" / c.Int32un)

@@ -12,12 +12,13 @@ from votequorum_ipc.strategies import attacks, server_scripts, values_of
 from votequorum_ipc.strategies.cases import Frame, Send
 from votequorum_ipc.wire.fields import BytesOf, ListOf
 
+pytestmark = pytest.mark.extended
+
 
 def sent(attack_cases):
     return [step.data for steps in attack_cases for step in steps if isinstance(step, Send)]
 
 
-@pytest.mark.extended
 def test_list_lengths_include_boundary_values():
     lists = sample(values_of(ListOf("n", c.Int8un, most=70)), 2000)
     assert {15, 16, 17, 31, 32, 33, 63, 64, 65, 69, 70} <= set(map(len, lists))
@@ -33,7 +34,6 @@ def test_payload_often_ends_with_nul():
     assert sum(payload.endswith(b"\0") for payload in payloads) > 20
 
 
-@pytest.mark.extended
 def test_generated_requests_have_long_lists():
     shop = wire.ServiceMessages("shop")
     shop.request("order", 1, "items" / c.PrefixedArray(c.Int32un, c.Int16un))
@@ -58,7 +58,6 @@ def test_generated_values_respect_size_limits(field):
         field.build(value)
 
 
-@pytest.mark.extended
 def test_generated_server_faults_are_varied():
     """Each case costs a process, so hypothesis must not spend most cases on variants of the previous one."""
     scripts = sample(server_scripts("shm", damage=False), 120)[60:]

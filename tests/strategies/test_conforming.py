@@ -133,6 +133,7 @@ VARIETY = {
 }
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", VARIETY)
 def test_rare_shape_is_generated(name):
     service, message, condition = VARIETY[name]
@@ -141,6 +142,7 @@ def test_rare_shape_is_generated(name):
     assert is_allowed(frame)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("message", "field"), [("notification event", "view_list"), ("getinfo response", "qdevice_name")]
 )
@@ -158,6 +160,7 @@ def test_shortest_key_matches_daemon(any_shm_daemon):
             cmap.set(key[:-1], "value")
 
 
+@pytest.mark.extended
 def test_short_error_can_be_pasted_and_mutated():
     messages = valid(messages="nodestatusget response", conforming=True)
     errors = [case for case in sample(almost_valid(messages), 100) if not is_success(case.frame)]
@@ -208,6 +211,7 @@ FAILING_CALLS = {
 EVENTS = [key for key, layout in MESSAGES.items() if layout.kind is Kind.EVENT]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("service", "message"), FAILING_CALLS)
 def test_real_error_is_frequent(shm_daemon, service, message):
     initialize, _ = CLIENTS[service]

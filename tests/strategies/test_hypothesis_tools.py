@@ -14,6 +14,8 @@ from votequorum_ipc.strategies.cases import AlmostValid, Call, Emit, Fault, Fram
 from votequorum_ipc.types import PROCESSOR_COUNT_MAX
 from votequorum_ipc.wire import ServiceMessages
 
+pytestmark = pytest.mark.extended
+
 MAX_REPR = 10_000
 """hypothesis warns above 30,000 characters, and a test may combine several strategies."""
 

@@ -11,6 +11,8 @@ from votequorum_ipc.strategies.mutations import mutation_sites
 from votequorum_ipc.wire import ServiceMessages, votequorum
 from votequorum_ipc.wire.fields import CharArray, MarCpgName, MarName
 
+pytestmark = pytest.mark.extended
+
 SEARCH = settings(max_examples=5000, phases=[Phase.generate], database=None, derandomize=True, deadline=None)
 
 NUMBER = "a" / c.Int8un

@@ -29,6 +29,8 @@ from votequorum_ipc.strategies import (
 from votequorum_ipc.wire import Kind
 from votequorum_ipc.wire.setup import CHUNK_COMMITTED
 
+pytestmark = pytest.mark.extended
+
 
 def writes(script):
     return [step.size for step in script.steps if isinstance(step, Write)]

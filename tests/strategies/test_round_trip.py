@@ -22,6 +22,8 @@ from votequorum_ipc.wire.fields import (
     Tupled,
 )
 
+pytestmark = pytest.mark.extended
+
 QUICK = settings(max_examples=40, phases=[Phase.generate], database=None, derandomize=True, deadline=None)
 
 
@@ -94,7 +96,6 @@ def test_decode_returns_fields(name):
     check()
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("name", BODIES)
 def test_decode_ignores_padding(name):
     service = ServiceMessages("types")

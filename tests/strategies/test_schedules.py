@@ -10,6 +10,8 @@ from votequorum_ipc.cluster import Cluster, ClusterConfig
 from votequorum_ipc.strategies import Happening, fuzz_settings, happenings
 from votequorum_ipc.strategies.schedules import _durations
 
+pytestmark = pytest.mark.extended
+
 THREE = ClusterConfig.of(3)
 CLUSTER_EVENTS = {"up", "kill", "leave", "reform", "partition", "heal", "advance"}
 REFUSALS = {"set_busy", "deny_access"}
@@ -47,7 +49,6 @@ def fails_after_recovery(schedule):
     return not expected
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("daemon_faults", [False, True])
 def test_event_names(daemon_faults):
     names = {event.name for schedule in sample(THREE, daemon_faults=daemon_faults) for event in schedule}
@@ -69,12 +70,10 @@ def test_negative_maximum_length():
         sample(THREE, 3, most=-1)
 
 
-@pytest.mark.extended
 def test_schedules_rarely_repeat():
     assert len(set(sample(THREE))) >= 45
 
 
-@pytest.mark.extended
 def test_most_events_have_effect():
     def state():
         return {nodeid: (node.ring_id, cluster.is_paused(nodeid)) for nodeid, node in cluster.nodes.items()}
@@ -94,7 +93,6 @@ def test_fault_follows_recovery():
     assert sum(map(fails_after_recovery, sample(THREE))) >= 10
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("token", [1, 3, 40])
 def test_durations_surround_timeouts(token):
     """With two nodes, the consensus timeout ends 2.2 token timeouts after a fault."""
@@ -122,7 +120,6 @@ def test_duration_ends_just_after_rejoin(config):
     assert any(rejoin < seconds <= rejoin + 1 for seconds in _durations(config))
 
 
-@pytest.mark.extended
 @pytest.mark.slow
 def test_shrinks_to_fault_and_recovery():
     failures = []

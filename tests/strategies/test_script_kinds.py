@@ -31,6 +31,8 @@ from votequorum_ipc.strategies.faults import _Target
 from votequorum_ipc.wire import FuzzHints, ServiceMessages, cpg
 from votequorum_ipc.wire.fields import CharArray
 
+pytestmark = pytest.mark.extended
+
 HANDSHAKE = "connection response"
 
 QUORATE = Frame("quorum", "getquorate response", {"error": 1, "quorate": 1})

@@ -20,6 +20,8 @@ from votequorum_ipc.types import ValueType
 from votequorum_ipc.wire import ServiceMessages, votequorum
 from votequorum_ipc.wire.fields import CharArray
 
+pytestmark = pytest.mark.extended
+
 NODES = {"services": "quorum", "messages": "v1_nodelist_notification event"}
 TABLE = {"services": "votequorum", "messages": "quorum_notification event"}
 PAYLOAD = {"services": "cpg", "messages": "deliver_callback event"}
@@ -73,7 +75,6 @@ MUTATIONS = {
 """The messages, the kind of mutation, a further condition, and the size of the smallest counterexample."""
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("name", MUTATIONS)
 def test_mutation_shrinks(name):
     selection, lie, condition, smallest = MUTATIONS[name]
@@ -81,7 +82,6 @@ def test_mutation_shrinks(name):
     assert usual_size(cases, lambda case: case.lie is lie and condition(case)) <= smallest + 1
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("name", ["item", "cut second list", "small count"])
 def test_conforming_mutation_shrinks(name):
     selection, lie, condition, smallest = MUTATIONS[name]

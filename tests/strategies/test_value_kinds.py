@@ -27,6 +27,8 @@ from votequorum_ipc.strategies.messages import MESSAGES
 from votequorum_ipc.wire import Kind, ServiceMessages, cfg, votequorum
 from votequorum_ipc.wire.fields import BytesOf, CharArray, ListOf, MarName
 
+pytestmark = pytest.mark.extended
+
 # --- values ---
 
 

@@ -13,6 +13,8 @@ from votequorum_ipc.daemon import Service, services
 from votequorum_ipc.strategies import handshakes
 from votequorum_ipc.testing import simulated_cluster
 
+pytestmark = pytest.mark.extended
+
 CASES = """
 Act AlmostValid Bell Call Close ClusterConfig Connect ControlLie Damage DeviceConfig Event Fill Frame
 Handshake Happening Lie NodeConfig NodeEntry Path Poke PokeData Post Publish Put Read RingId RingLie

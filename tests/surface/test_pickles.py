@@ -119,6 +119,7 @@ def test_statistics_unpickle(encoded):
     assert [miss.delay for miss in statistics.scheduling_misses] == [2.5]
 
 
+@pytest.mark.extended
 def test_recording_adds_only_new_pickles(tmp_path):
     first, second = tmp_path / "1.json", tmp_path / "2.json"
     record(first)

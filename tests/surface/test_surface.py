@@ -7,6 +7,8 @@ import pytest
 from . import present, public, released
 from .compare import additions, breaks, signatures
 
+pytestmark = pytest.mark.extended
+
 BEFORE = """
 votequorum_ipc.Thing(name, size=...)
 await votequorum_ipc.Thing.close()

@@ -219,6 +219,7 @@ def test_interrupted_call_does_not_corrupt_the_next_call(receives, monkeypatch):
         assert cluster.address(2) == right
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 @pytest.mark.parametrize("cleanup", ["pass", "atexit.register(stack.close)"], ids=["none", "atexit"])
 def test_python_exits_with_open_cluster(cleanup: str) -> None:

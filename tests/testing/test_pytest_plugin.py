@@ -109,6 +109,7 @@ def test_fixtures_support_sync_and_async_tests(
     assert f"{len(tests)} passed" in output, output
 
 
+@pytest.mark.extended
 def test_using_trio_fixture_in_asyncio_gives_clear_error(tmp_path: Path) -> None:
     """The trio fixture fails under asyncio, and its error message names the alternative."""
     output = run(tmp_path, [THREAD, OWN_LOOP], *PYTEST_ASYNCIO)

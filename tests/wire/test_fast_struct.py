@@ -330,6 +330,7 @@ def stream_at(offset, data=b""):
     return stream
 
 
+@pytest.mark.extended
 @given(samples())
 @settings(max_examples=60, deadline=None)
 def test_copied_struct_builds_and_parses_the_same(sample):

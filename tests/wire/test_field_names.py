@@ -57,6 +57,7 @@ def bodies(draw):
     return fields, c.Struct(*reference), values
 
 
+@pytest.mark.extended
 @given(bodies(), st.sampled_from(["request", "response", "event"]), st.sampled_from([9, None]))
 @settings(max_examples=400, deadline=None)
 def test_body_matches_plain_struct(sample, kind, id_):

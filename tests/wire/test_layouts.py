@@ -30,6 +30,8 @@ from votequorum_ipc.wire.fields import (
     Tupled,
 )
 
+pytestmark = pytest.mark.sweep
+
 LAYOUTS = list(MESSAGES.values())
 NAMES = [f"{service}: {message}" for service, message in MESSAGES]
 

@@ -9,6 +9,8 @@ from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 
 from .scenarios import differences, reproduce, simulate
 
+pytestmark = pytest.mark.extended
+
 DEFAULT_TOTEM = {"token": 3000, "token_coefficient": 650}
 
 

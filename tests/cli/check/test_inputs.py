@@ -12,6 +12,7 @@ from tests.check.configurations import conf, run, with_totem, write
 from tests.cli.command import AS_NOBODY, ENVIRONMENT
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("words", [("check",), ("check", "--from")])
 @pytest.mark.real_root
 def test_unreadable_file_exits_1(words: tuple[str, ...]) -> None:

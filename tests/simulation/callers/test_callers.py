@@ -11,7 +11,10 @@ from ..schedule import CAN_SEED_SCHEDULER
 from .history import run, run_plan
 from .plan import CallPattern, Episode, Fault, Period, Plan
 
-pytestmark = pytest.mark.skipif(not CAN_SEED_SCHEDULER, reason="this trio has no hooks to seed its scheduler")
+pytestmark = [
+    pytest.mark.extended,
+    pytest.mark.skipif(not CAN_SEED_SCHEDULER, reason="this trio has no hooks to seed its scheduler"),
+]
 
 HANG = (Episode(Fault.HANG, start=2, resume=2, end=12),)
 PEERS_LEAVE = (Episode(Fault.PEERS_LEAVE, start=2, resume=2, end=12),)
@@ -71,7 +74,6 @@ KNOWN_CALLERS = {
 }
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("name", KNOWN_CALLERS)
 def test_watcher_does_not_report_stale_quorum(name):
     """Each of these callers has reported quorum long after its node had lost it."""
@@ -79,7 +81,6 @@ def test_watcher_does_not_report_stale_quorum(name):
     assert outcome.violation is None, "\n".join([outcome.violation, *outcome.trace])
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("timeout", [0, 0.1])
 @pytest.mark.parametrize("episodes", [PEERS_LEAVE, HANG], ids=["peers-leave", "hang"])
 @pytest.mark.parametrize("backend", ["trio", "asyncio", "blocking"])
@@ -128,7 +129,6 @@ FALSE_ALARMS = {
 }
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("name", FALSE_ALARMS)
 def test_watcher_raises_no_false_alarm(name):
     """Each of these callers once received UNKNOWN from a healthy cluster."""
@@ -137,7 +137,6 @@ def test_watcher_raises_no_false_alarm(name):
     assert outcome.results
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("seed", range(6))
 def test_isolated_node_does_not_report_stale_quorum(seed):
     """The status of the old ring must not be combined with the healthy statistics of the new one."""
@@ -164,7 +163,6 @@ REGRESSION_SEEDS = {
 """Seeds that have found a bug in the past."""
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("seed", REGRESSION_SEEDS)
 def test_regression_seed(seed):
     assert run(seed).violation is None, REGRESSION_SEEDS[seed]
