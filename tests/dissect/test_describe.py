@@ -3,8 +3,9 @@
 import pytest
 
 from protocol_specs.frames import find, layout_of, load
-from votequorum_ipc.dissect import _MUTATING_REQUESTS, changes, describe
-from votequorum_ipc.wire import SERVICES, cmap, cpg, votequorum
+from votequorum_ipc.dissect import _MUTATING_REQUESTS, changes, describe, describe_opaque
+from votequorum_ipc.types import InfoFlags, NodeState, ShutdownFlags, TrackFlags, TrackType, ValueType
+from votequorum_ipc.wire import SERVICES, cfg, cmap, cpg, quorum, votequorum
 
 
 @pytest.mark.parametrize(
@@ -75,3 +76,81 @@ def test_long_payload_is_summarized():
     """The summary shows the payload's size and its first printable string."""
     mcast = cpg.MCAST.encode(guarantee=2, message=bytes(100) + b"<cib_command t='cib'>\xff" + b"x" * 99)
     assert describe(cpg.MCAST, mcast) == """mcast(221 bytes with "<cib_command t='cib'>")"""
+
+
+@pytest.mark.parametrize(
+    ("flags", "verdict"),
+    [(InfoFlags.QUORATE, "quorate"), (0xFFFF - InfoFlags.QUORATE, "not quorate"), (0, "not quorate")],
+)
+def test_getinfo_shows_quorum_and_votes(flags, verdict):
+    layout = votequorum.GETINFO_RESPONSE
+    votes = {
+        "votes": 2,
+        "total_votes": 3,
+        "quorum": 4,
+        "expected_votes": 5,
+        "highest_expected": 6,
+        "qdevice_votes": 0,
+    }
+    data = layout.encode(nodeid=1, state=NodeState.MEMBER, flags=flags, qdevice_name="", **votes)
+    assert describe(layout, data) == f"OK, {verdict}, 3 of 5 votes"
+
+
+@pytest.mark.parametrize(
+    ("layout", "fields", "text"),
+    [
+        (cmap.SET_RESPONSE, {}, "OK"),
+        (cmap.SET_RESPONSE, {"error": 0}, "OK"),
+        (cmap.SET_RESPONSE, {"error": 9999}, "error 9999"),
+        (cmap.SET, {"key_name": "a", "type": ValueType.BINARY, "value": b""}, "set('a', empty)"),
+        (cmap.GET_RESPONSE, {"value_len": 6, "type": ValueType.STRING, "value": b""}, "OK, 6 bytes long"),
+        (cmap.GET_RESPONSE, {"value_len": 2, "type": ValueType.BINARY, "value": b"abcd"}, "OK, b'ab'"),
+        (
+            cmap.TRACK_ADD,
+            {"key_name": "a", "track_type": TrackType.ADD, "track_inst_handle": 1},
+            "track_add('a', ADD)",
+        ),
+        (cfg.TRYSHUTDOWN, {"flags": 7}, "tryshutdown(7)"),
+        (cfg.TESTSHUTDOWN, {"flags": ShutdownFlags.REGARDLESS}, "testshutdown: REGARDLESS"),
+        (quorum.TRACKSTART, {"track_flags": TrackFlags.CHANGES}, "trackstart(CHANGES)"),
+        (quorum.TRACKSTART, {"track_flags": 0}, "trackstart(0)"),
+        (cpg.MCAST, {"guarantee": 2, "message": b"x" * 40}, f"mcast({b'x' * 40})"),
+    ],
+)
+def test_describe_field_values(layout, fields, text):
+    assert describe(layout, layout.encode(**fields)) == text
+
+
+def test_key_change_shows_old_and_new():
+    old = {"old_value_type": ValueType.UINT8, "old_value": b"\7"}
+    new = {"new_value_type": ValueType.STRING, "new_value": b"x" * 50 + b"\0"}
+    data = cmap.NOTIFY_CALLBACK.encode(
+        track_inst_handle=1, key_name="a", event=TrackType.MODIFY, **old, **new
+    )
+    assert describe(cmap.NOTIFY_CALLBACK, data) == f"notify_callback: 'a' was 7, is '{'x' * 50}'"
+
+
+def test_group_change_shows_who_left():
+    data = cpg.CONFCHG_CALLBACK.encode(
+        group_name="g", member_list=[(1, 10, 0)], left_list=[(2, 20, 3)], joined_list=[]
+    )
+    assert describe(cpg.CONFCHG_CALLBACK, data) == "confchg_callback: 'g', members 1:10, left 2:20"
+
+
+def test_nodelist_shows_who_joined():
+    layout = quorum.V1_NODELIST_NOTIFICATION
+    data = layout.encode(ring_id=(1, 5), member_list=[1, 2], joined_list=[2], left_list=[3])
+    assert describe(layout, data).endswith(": ring 1.5, members 1 2, joined 2, left 3")
+
+
+def test_opaque_message_without_id():
+    assert describe_opaque(b"\1").startswith("malformed: ")
+
+
+def test_only_routine_requests_are_not_changes():
+    """`trace --changes` hides these, so it must not hide anything else."""
+    routine = ("get", "track", "iter", "mcast", "poll", "membership", "finalize", "set_current_map")
+    for service in ("cfg", "cmap", "cpg", "quorum", "votequorum"):
+        for layout in SERVICES[service]:
+            if layout.title.endswith(" request"):
+                assert changes(layout) != any(word in layout.name for word in routine), layout.title

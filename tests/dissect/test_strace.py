@@ -81,3 +81,24 @@ def test_truncated_request_is_kept():
 
 def test_truncated_address_is_ignored():
     assert services(connect(4, "cmap")[:80], writev(4, REQUEST)) == [None]
+
+
+def test_bind_identifies_a_socket():
+    """libqb's socket transport receives events on a socket that it binds."""
+    bind = 'bind(4, {sa_family=AF_UNIX, sun_path=@"/dev/shm/qb-1-2-3-aB4cD5/qb-cmap-event"}, 110) = 0'
+    assert services(bind, f"recvfrom(4, {quoted(REQUEST)}, 24, 0, NULL, NULL) = 24") == ["cmap"]
+
+
+def test_resumed_connect_keeps_its_service():
+    unfinished = connect(4, "cmap").replace(") = 0", " <unfinished ...>")
+    assert services(unfinished, "<... connect resumed>) = 0", writev(4, REQUEST)) == ["cmap"]
+
+
+@pytest.mark.parametrize(
+    ("data", "expected"),
+    [(LOG_LINE, []), (REQUEST + b"more", []), (REQUEST, [None])],
+    ids=["text", "longer", "message"],
+)
+def test_unknown_socket_needs_exact_size(data, expected):
+    opened = 'connect(4, {sa_family=AF_UNIX, sun_path="/dev/log"}, 110) = 0'
+    assert services(opened, writev(4, data)) == expected
