@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 import os
 import random
@@ -18,6 +19,7 @@ from votequorum_ipc.ring.buffer import chunk_words
 from votequorum_ipc.trace.connection import WatchedConnection
 from votequorum_ipc.trace.messages import Client, Program, SeenCall, SeenEvent
 from votequorum_ipc.trace.ring import WatchedRing, _parse_chunks
+from votequorum_ipc.wire import cfg, cpg
 from votequorum_ipc.wire.setup import CHUNK_COMMITTED
 from votequorum_ipc.wire.votequorum import (
     EXPECTEDVOTES_NOTIFICATION,
@@ -35,8 +37,8 @@ def fake() -> Iterator[FakeConnection]:
         yield fake
 
 
-def watched(fake: FakeConnection, *, is_new: bool = True) -> WatchedConnection:
-    client = Client(Program(1, "test"), "votequorum")
+def watched(fake: FakeConnection, *, is_new: bool = True, service: str = "votequorum") -> WatchedConnection:
+    client = Client(Program(1, "test"), service)
     paths = [path for ring in (fake.requests, fake.responses, fake.events) for path in ring.paths]
     return WatchedConnection(client, [os.open(path, os.O_RDONLY) for path in paths], is_new=is_new)
 
@@ -156,9 +158,9 @@ GARBAGE = {
 }
 
 
-def overwrite(fake: FakeConnection, file: int, garbage: bytes) -> None:
+def overwrite(fake: FakeConnection, file: int, garbage: bytes, rings=()) -> None:
     """Overwrite the start of the header (0) or data (1) file of each ring."""
-    for ring in (fake.requests, fake.responses, fake.events):
+    for ring in rings or (fake.requests, fake.responses, fake.events):
         with Path(ring.paths[file]).open("r+b") as stream:
             stream.write(garbage)
 
@@ -214,3 +216,168 @@ def test_crafted_ring_buffer_cannot_stall_the_tracer(fake, monkeypatch):
     # The last message is truncated, so no sequence of chunks ends at the write pointer.
     assert WatchedRing(*descriptors, None).history(0) == []
     assert 0 < len(parsed) <= 512
+
+
+EVENT = EXPECTEDVOTES_NOTIFICATION.encode(context=0, expected_votes=3)
+
+
+def pass_through(ring, *messages):
+    for message in messages:
+        assert ring.write(message)
+        ring.read()
+
+
+def stall_times(connection, times):
+    return [trouble.at for now in times for trouble in connection.stalls(now)]
+
+
+@pytest.mark.parametrize("is_new", [True, False])
+def test_mcast_does_not_take_a_response(fake, is_new):
+    mcast = cpg.MCAST.encode(guarantee=2, message=b"text")
+    unknown = struct.pack("=i4xi4x", 99, 16)
+    response = cpg.FINALIZE_RESPONSE.encode()
+    pass_through(fake.requests, mcast, unknown, mcast)
+    pass_through(fake.responses, response)
+    calls = watched(fake, is_new=is_new, service="cpg").poll(1)
+    assert [(call.request, call.answer) for call in calls if call.answer] == [(unknown, response)]
+
+
+@pytest.mark.parametrize(
+    "deferred", [cfg.TRYSHUTDOWN.encode(flags=0), cfg.RELOAD_CONFIG.encode()], ids=["shutdown", "reload"]
+)
+def test_pending_cfg_call_gets_no_old_response(fake, deferred):
+    pass_through(fake.requests, cfg.LOCAL_GET.encode(), deferred)
+    pass_through(fake.responses, cfg.LOCAL_GET_RESPONSE.encode(local_nodeid=1))
+    assert not [*watched(fake, is_new=False, service="cfg").poll(1)]
+
+
+def test_history_is_paired_from_the_end(fake):
+    fake.respond(1)
+    fake.call(2)
+    assert pairs(watched(fake, is_new=False).poll(1)) == [(2, 2)]
+
+
+def test_pending_call_counts_as_lost(fake):
+    connection = watched(fake)
+    fake.request(1)
+    assert not [*connection.poll(1)]
+    fake.requests.read()
+    fake.respond(1)
+    fake.call(2)
+    overwrite(fake, 1, GARBAGE["ones"], [fake.responses])
+    fake.call(3)
+    trouble, call = connection.poll(2)
+    assert trouble.text.endswith("missing at least 2 calls")
+    assert (call.at, pairs([call])) == (2, [(3, 3)])
+    fake.request(4)
+    assert not [*connection.poll(3)]
+    [pending] = connection.unanswered(5)
+    assert (pending.request, pending.seconds) == (GETINFO.encode(nodeid=4), 2)
+
+
+def test_lost_mcast_is_reported(fake):
+    connection = watched(fake, service="cpg")
+    pass_through(fake.requests, cpg.MCAST.encode(guarantee=2, message=b"text"))
+    overwrite(fake, 1, GARBAGE["ones"])
+    [trouble] = connection.poll(1)
+    assert trouble.text.endswith("missing at least 1 call")
+
+
+def test_lost_events_are_reported(fake):
+    connection = watched(fake)
+    pass_through(fake.events, EVENT)
+    overwrite(fake, 1, GARBAGE["ones"])
+    pass_through(fake.events, EVENT)
+    trouble, event = connection.poll(1)
+    assert trouble.text == "events were overwritten before they could be traced"
+    assert (event.at, event.data) == (1, EVENT)
+
+
+def test_too_many_pending_calls_are_dropped(fake, monkeypatch):
+    monkeypatch.setattr("votequorum_ipc.trace.connection._MAX_PENDING", 2)
+    connection = watched(fake)
+    request = GETINFO.encode(nodeid=1)
+    pass_through(fake.requests, request, request)
+    assert not [*connection.poll(1)]
+    pass_through(fake.requests, request)
+    [trouble] = connection.poll(2)
+    assert trouble.text.endswith("missing at least 3 calls")
+
+
+@pytest.mark.parametrize("catches_up", [True, False])
+def test_tracing_starts_on_busy_client(fake, monkeypatch, catches_up):
+    """A response arrives while the tracer samples the rings. Calls are only paired if none is in flight."""
+    monkeypatch.setattr("votequorum_ipc.trace.connection._IDLE_POINT_SAMPLES", 4)
+    fake.call(1)
+    pass_through(fake.requests, GETINFO.encode(nodeid=2))
+    connection = watched(fake, is_new=False)
+    write_pointer = connection._responses.write_pointer
+    looks = itertools.count(1)
+
+    def progress():
+        if next(looks) == 4:
+            fake.respond(2)
+            if not catches_up:
+                pass_through(fake.requests, GETINFO.encode(nodeid=3))
+        return write_pointer()
+
+    monkeypatch.setattr(connection._responses, "write_pointer", progress)
+    assert pairs(connection.poll(1)) == ([(1, 1), (2, 2)] if catches_up else [])
+
+
+def test_unknown_service_keeps_causal_order(fake):
+    pass_through(fake.events, EVENT)
+    fake.call()
+    assert [each.name for each in watched(fake, service="shop").poll(1)] == ["request", "response", "event"]
+
+
+def test_stall_reports_back_off_and_reset(fake):
+    connection = watched(fake)
+    fake.events.write(EVENT)
+    fake.events.write(EVENT)
+    assert stall_times(connection, [10, 10.4, 10.5, 14.9, 15, 16]) == [10.5, 15]
+    fake.events.read()
+    assert stall_times(connection, [20, 21]) == [21]
+
+
+def test_stall_names_the_oldest_call(fake):
+    connection = watched(fake)
+    fake.request()
+    assert not [*connection.poll(1)]
+    fake.requests.write(QDEVICE_REGISTER.encode(name="device"))
+    assert not [*connection.poll(2)]
+    assert [trouble.text for trouble in connection.stalls(3)] == ["no response to getinfo after 2.0 s"]
+
+
+def test_full_ring_of_unknown_service(fake):
+    """The unread events wrap around the end of the ring."""
+    pass_through(fake.events, bytes(4000))
+    while fake.events.write(EVENT):
+        pass
+    connection = watched(fake, service="shop")
+    [trouble] = [*connection.stalls(1), *connection.stalls(2)]
+    assert trouble.text.endswith("; the ring is full")
+
+
+def test_stray_response_is_not_a_loss(fake):
+    connection = watched(fake)
+    fake.respond()
+    assert not [*connection.poll(1)]
+
+
+def test_call_in_flight_is_not_an_idle_point(fake, monkeypatch):
+    """Between any two samples, the client gets a response and sends its next request."""
+    pass_through(fake.requests, GETINFO.encode(nodeid=0))
+    connection = watched(fake, is_new=False)
+    pointers = connection._requests.pointers
+    nodeids = itertools.count()
+
+    def progress():
+        nodeid = next(nodeids)
+        fake.respond(nodeid)
+        pass_through(fake.requests, GETINFO.encode(nodeid=nodeid + 1))
+        return pointers()
+
+    monkeypatch.setattr(connection._requests, "pointers", progress)
+    monkeypatch.setattr(connection._requests, "write_pointer", lambda: pointers()[0])
+    assert not [*connection.poll(1)]

@@ -90,3 +90,21 @@ def test_corrupt_byte_does_not_crash(tmp_path):
         for value in (b"\0", b"\x7f", b"\xff"):
             with contextlib.suppress(MessageError):
                 list(read(written(tmp_path, data[:index] + value + data[index + 1 :])))
+
+
+@pytest.mark.parametrize(
+    ("offset", "value"),
+    [(8, 0), (12, 2), (24, 32), (56, 1), (68, len(TROUBLE) + 1)],
+    ids=["byte order", "version", "block length", "interface", "packet length"],
+)
+def test_invalid_field_is_corrupt(tmp_path, offset, value):
+    data = bytearray(section("<", USER0, 1))
+    data[offset] = value
+    with pytest.raises(MessageError, match="the file is corrupt"):
+        list(read(written(tmp_path, data)))
+
+
+def test_negative_timestamp_is_corrupt(tmp_path):
+    offset = struct.pack("<HHq", 14, 8, -1)
+    with pytest.raises(MessageError, match="corrupt"):
+        list(read(written(tmp_path, section("<", USER0, 1, offset))))

@@ -20,7 +20,7 @@ from hypothesis import strategies as st
 from harness.skipping import skip_unavailable
 from votequorum_ipc._util.printing import utc_text
 from votequorum_ipc.errors import MessageError, NotSupported
-from votequorum_ipc.trace.capture_files import file_header, packet_record
+from votequorum_ipc.trace.capture_files import file_header, packet_record, read_packets
 from votequorum_ipc.trace.messages import Client, Program, SeenCall, SeenEvent, Trouble
 from votequorum_ipc.trace.recording import PacketKind, Recorder, read
 from votequorum_ipc.wire import cpg, votequorum
@@ -220,3 +220,44 @@ def test_fuzzed_file_does_not_crash(tmp_path_factory, data, compressed):
     path.write_bytes(raw[: data.draw(st.integers(0, len(raw)))])
     with contextlib.suppress(MessageError):
         assert all(isinstance(each, SeenCall | SeenEvent | Trouble) for each in read(path))
+
+
+def keep_packets(path, numbers):
+    """Filter a recording, as Wireshark would. Packet 1 describes the program."""
+    kept = [packet_record(at, data) for number, at, data in read_packets(path) if number in numbers]
+    path.write_bytes(file_header() + b"".join(kept))
+    return path
+
+
+def test_other_clients_response_is_not_paired(tmp_path):
+    """Call numbers repeat after 256 calls."""
+    first = SeenCall(1, Client(TOOL, "cmap"), b"request", b"response")
+    other = SeenCall(1, Client(TOOL, "cfg"), b"", b"response")
+    path = keep_packets(recorded(tmp_path / "file", first, *[other] * 256), [2, 259])
+    assert [(call.request, call.answer) for call in read(path)] == [(b"request", b""), (b"", b"response")]
+
+
+@pytest.mark.parametrize("packets", [[2], [2, 5], [2, 7]], ids=["end of file", "other kind", "other call"])
+def test_unrelated_fragments_are_not_joined(tmp_path, packets):
+    call = SeenCall(1, Client(TOOL, "cpg"), bytes(300_000), bytes(300_000))
+    path = keep_packets(recorded(tmp_path / "file", call, call), packets)
+    assert [type(each) for each in read(path)] == [Trouble] * len(packets)
+
+
+def test_event_is_not_joined_to_a_fragment(tmp_path):
+    events = [SeenEvent(1, Client(TOOL, "cpg"), data) for data in (bytes(300_000), b"next")]
+    path = keep_packets(recorded(tmp_path / "file", *events), [2, 4])
+    assert [type(each) for each in read(path)] == [Trouble, SeenEvent]
+
+
+def test_empty_recording_replaces_old_file(tmp_path):
+    path = recorded(tmp_path / "file", Trouble(1, Client(TOOL, ""), "text"))
+    assert [*read(recorded(path))] == []
+
+
+def test_unfinished_recording_is_readable(tmp_path):
+    """The time of 0 marks a message from before the trace."""
+    event = SeenEvent(0, Client(TOOL, "cpg"), b"event")
+    with contextlib.closing(Recorder(tmp_path / "file")) as recorder:
+        recorder.add(event)
+        assert summary(read(tmp_path / "file")) == summary([event])

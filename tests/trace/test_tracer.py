@@ -10,7 +10,9 @@ import select
 import shutil
 import subprocess
 import sys
+import time
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -19,6 +21,8 @@ from harness.cref import CVotequorum
 from harness.host import ROOT
 from harness.skipping import NOBODY, skip_unavailable
 from harness.waiting import DEADLINE, eventually
+from votequorum_ipc.errors import NoResources
+from votequorum_ipc.trace import discovery
 from votequorum_ipc.trace.messages import SeenCall, SeenEvent, Trouble
 from votequorum_ipc.trace.tracer import Tracer
 from votequorum_ipc.wire.votequorum import GETINFO, QUORUM_NOTIFICATION, SETEXPECTED
@@ -259,3 +263,114 @@ def test_number_of_traced_connections_is_limited(monkeypatch):
     with FakeConnection(), FakeConnection(), Tracer(os.getpid()) as tracer:
         until(tracer, lambda seen: troubles(seen, "the limit of 1 connections has been reached"))
         assert len(tracer) == 1
+
+
+def test_closed_connection_shows_pending_call():
+    with Tracer(os.getpid()) as tracer:
+        tracer.poll()
+        with FakeConnection() as fake:
+            fake.request()
+            seen = until(tracer, lambda _: len(tracer) == 1)
+        seen += until(tracer, lambda _: len(tracer) == 0)
+    assert [call.error for call in with_layout(seen, GETINFO)] == ["no answer"]
+
+
+def test_only_earlier_calls_lack_a_time():
+    with FakeConnection() as old:
+        old.call()
+        with Tracer(os.getpid()) as tracer:
+            [earlier] = tracer.poll()
+            with FakeConnection() as new:
+                new.call()
+                [later] = until(tracer, bool)
+    assert earlier.at == 0
+    assert later.at != 0
+    assert not tracer.server_exited
+
+
+def test_unwanted_client_is_ignored():
+    with (
+        FakeConnection("cmap") as fake,
+        Tracer(os.getpid(), lambda client: client.service == "cfg") as tracer,
+    ):
+        fake.call()
+        assert tracer.poll() == []
+        assert len(tracer) == 0
+
+
+@pytest.mark.parametrize("is_corosync", [True, False])
+def test_each_long_flow_control_is_reported_once(monkeypatch, is_corosync):
+    clock = Mock(wraps=time)
+    monkeypatch.setattr("votequorum_ipc.trace.tracer.time", clock)
+    monkeypatch.setattr("votequorum_ipc.trace.tracer._IDLE_POLL_INTERVAL", 0)
+    flow_control = {1: 0, 2: 1, 2.15: 1, 2.3: 0, 4: 1, 5: 1, 6: 1, 7: 0, 8: 2, 9: 2}
+    seen = []
+    with (
+        FakeConnection() as fake,
+        FakeConnection("cfg"),
+        Tracer(os.getpid(), is_corosync=is_corosync) as tracer,
+    ):
+        for now, level in flow_control.items():
+            clock.time.return_value = now
+            clock.monotonic.return_value = now
+            fake.requests.flow_control = level
+            seen += tracer.poll()
+    assert [(each.at, each.text) for each in seen] == [
+        (5, "is not accepting requests for votequorum"),
+        (7, "resumed accepting requests after 3.0 s"),
+        (9, "is not accepting requests for votequorum"),
+    ]
+    assert (seen[0].client.program.name == "corosync") is is_corosync
+
+
+@pytest.mark.parametrize(
+    ("credentials", "reason"),
+    [
+        (None, "has since exited"),
+        ((0, 6), "was not ready"),
+        ((5, 0), "was not ready"),
+        ((5, 6), "neither uid 5 nor gid 6"),
+    ],
+)
+def test_refusal_blames_uidgid_unless_root(credentials, reason):
+    assert reason in discovery._explain_refusal(credentials, is_corosync=True)
+
+
+@pytest.mark.real_root
+@pytest.mark.parametrize("credentials", [discovery._Credentials(NOBODY, 5), None], ids=["running", "exited"])
+def test_unprivileged_client_is_traced(monkeypatch, credentials):
+    monkeypatch.setattr(discovery, "_credentials", lambda pid: credentials)
+    with FakeConnection() as fake:
+        os.chown(fake.directory, NOBODY, 5)
+        with Tracer(os.getpid()) as tracer:
+            tracer.poll()
+            assert len(tracer) == 1
+
+
+def test_empty_ring_file_is_awaited(monkeypatch):
+    """libqb creates each file before it sets the size."""
+    monkeypatch.setattr(discovery, "_RING_CREATION_TIMEOUT", DEADLINE)
+    with FakeConnection() as fake:
+        fake.call()
+        os.truncate(fake.events.paths[1], 0)
+        with Tracer(os.getpid()) as tracer:
+            assert tracer.poll() == []
+            os.truncate(fake.events.paths[1], fake.events.words * 4)
+            [call] = until(tracer, bool)
+    assert call.at != 0
+
+
+def test_other_servers_clients_are_ignored():
+    with (
+        subprocess.Popen(["cat"], stdin=subprocess.PIPE) as server,
+        FakeConnection(),
+        Tracer(server.pid) as tracer,
+    ):
+        tracer.poll()
+        assert len(tracer) == 0
+
+
+def test_failed_scan_is_not_a_server_exit(monkeypatch, tmp_path):
+    monkeypatch.setattr(discovery, "SHM_DIRECTORY", str(tmp_path / "missing"))
+    with Tracer(os.getpid()) as tracer, pytest.raises(NoResources, match="cannot list connections"):
+        tracer.poll()
