@@ -367,7 +367,7 @@ class _NodeStartup:
         link = _Link(
             port=get_number(entries, prefix + "mcastport", _DEFAULT_PORT + number),
             ttl=get_number(entries, prefix + "ttl", 1),
-            priority=get_number(entries, prefix + "knet_link_priority", 1),
+            priority=get_number(entries, prefix + "knet_link_priority", 0) or 1,  # 0 selects the default.
         )
         bind = entries.get(prefix + "bindnetaddr")
         if bind is not None:
