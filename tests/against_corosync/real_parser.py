@@ -56,6 +56,15 @@ class RealParser(Daemon):
             self.discard()
         return reading
 
+    def validate(self, content: bytes) -> str:
+        """Run `corosync -t` on a file. Return its output if it rejects the file, and "" otherwise."""
+        file = self.directory / "corosync.conf"
+        file.write_bytes(content)
+        result = self.host.run([*NORMAL_PRIORITY, program(), "-f", "-t", "-c", str(file)])
+        if result.returncode == 0:
+            return ""
+        return result.stderr or "corosync exited silently"
+
     def _reading(self) -> Reading | None:
         """Return the result, or None if it isn't available yet."""
         if not self.alive:

@@ -13,6 +13,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tests.cluster.corosync_conf.rule_table import STORED
 from votequorum_ipc.cluster import Cluster, ConfigurationError, GetInfo, Response, ServiceKind
 from votequorum_ipc.cluster.corosync_conf import CorosyncConf, parse_corosync_conf
 from votequorum_ipc.cluster.corosync_conf.keys import ParsedFile
@@ -250,3 +251,8 @@ def test_duplicate_logger_key_keeps_first_value(reference_parser: RealParser) ->
     content = edited(0, []) + logger.encode()
     assert parse_corosync_conf(content).keys["logging.logger_subsys.QUORUM.debug"] == "off"
     check(content, reference_parser)
+
+
+@pytest.mark.parametrize(("content", "key", "value"), STORED.values(), ids=STORED)
+def test_corosync_stores_the_same_key(content, key, value, reference_parser: RealParser) -> None:
+    assert reference_parser.read(content).keys[key] == value == parse_corosync_conf(content).keys[key]
