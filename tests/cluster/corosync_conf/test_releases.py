@@ -169,3 +169,33 @@ def test_ignored_cipher_name_warns(bits: int) -> None:
     assert warning.startswith(f"line 3: corosync ignores the cipher name aes-{bits}-cbc")
     assert warning.endswith(f"use aes{bits}")
     assert not parse_corosync_conf(conf(f"crypto_cipher: aes{bits}", KEY), MAIN).warnings
+
+
+def test_0xa0_is_whitespace_from_3_1_8() -> None:
+    assert refusal(conf("token: 3000\xa0"), "3.1.8") == ""
+
+
+@pytest.mark.parametrize(
+    ("content", "version", "reason"),
+    [
+        (conf("interface {", "member {", "inner {", "}", "}", "}"), "3.1.10", "Subsections are not allowed"),
+        (conf("config_version: x"), "3.1.10", "expected to be unsigned integer"),
+        (conf("token: x"), "3.1.10", "expected to be integer in range"),
+        (conf("transport: udpu", KEY), "main", "Should be knet"),
+        (conf("crypto_hash: aes-256-cbc", KEY), "main", "Invalid hash type"),
+    ],
+    ids=["member", "uint64", "uint32", "udpu", "cipher as hash"],
+)
+def test_reason_in_later_release(content: bytes, version: str, reason: str) -> None:
+    assert reason in refusal(content, version)
+
+
+@pytest.mark.parametrize("value", ["af11", "af43", "63"])
+def test_dscp_is_known_in_3_1_10(value: str) -> None:
+    assert parse_corosync_conf(conf(f"ip_dscp: {value}"), release("3.1.10")).warnings == ()
+
+
+def test_third_node_extends_link_timeout() -> None:
+    nodes = b"".join(b"node {\nnodeid: %d\nring0_addr: 10.0.0.%d\n}\n" % (n, n) for n in (2, 3))
+    content = conf("token: 300").replace(b"nodelist {\n", b"nodelist {\n" + nodes)
+    assert parse_corosync_conf(content, release("3.1.8")).warnings == ()

@@ -95,8 +95,19 @@ def test_duplicate_node_name_warns_once() -> None:
         (BEGINNING, "interface {\ntransport: udpu\n}", "transport belongs in the totem section"),
         ("quorum {\n", "timeout: 5000", "timeout belongs in the quorum.device section"),
         (BEGINNING, "two_node: 1", "two_node belongs in the quorum section"),
+        ("quorum {\n", "Two_Nodes: 1", "did you mean two_node?"),
+        (BEGINNING, "interface.ttl: 1", "put ttl inside totem.interface { }"),
     ],
-    ids=["votes", "cipher", "several words", "outer section", "inner section", "other section"],
+    ids=[
+        "votes",
+        "cipher",
+        "several words",
+        "outer section",
+        "inner section",
+        "other section",
+        "typo",
+        "dotted",
+    ],
 )
 def test_hint_for_ignored_key(before: str, added: str, hint: str) -> None:
     [warning] = messages_for(conf(3).replace(before, f"{before}{added}\n"))
@@ -118,3 +129,31 @@ def test_quorum_votes_beside_node_list() -> None:
 def test_quorum_votes_without_node_list() -> None:
     quorum = "quorum {\nprovider: corosync_votequorum\nexpected_votes: 3\nvotes: 2\n}\n"
     assert not any("quorum_votes" in message for message in messages_for(f"{BEGINNING}}}\n{quorum}"))
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ["auto_tie_breaker: 1"],
+        ["device {", "model: net", "heuristics {", 'exec_a: "/my check" #1', "}", "}"],
+        ["device {", "model: disk", "disk {", "path: /dev/sda", "}", "}"],
+        ["device {", "model: disk", "logging {", "}", "}"],
+    ],
+    ids=["tie breaker", "command line", "own model", "own subsection"],
+)
+def test_valid_quorum_option_is_quiet(lines: list[str]) -> None:
+    assert messages_for(conf(2, *lines)) == ()
+
+
+def test_unknown_section_hides_no_typo() -> None:
+    typo, unknown = messages_for('service {\nname: "a"\n}\n' + conf(2, "two_nodes: 1", "extra {", "}"))
+    assert typo.endswith("did you mean two_node?")
+    assert "quorum.extra" in unknown
+
+
+@pytest.mark.parametrize(
+    "later", ['nozzle {\nname: "a"\n}\n', "system {\nlogging {\n}\n}\n"], ids=["quotes", "unclosed"]
+)
+def test_later_mistake_keeps_remedy(later: str) -> None:
+    text = conf(2).replace(BEGINNING, f"{BEGINNING}transport: tcp\n")
+    assert messages_for(text + later) == ("use transport: knet",)
