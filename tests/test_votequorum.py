@@ -414,7 +414,7 @@ async def test_qdevice_extra_info_is_unsupported(cluster):
 @all_backends()
 async def test_aclose_is_idempotent(any_daemon):
     with assert_no_leaks():
-        async with contextlib.aclosing(Votequorum.initialize()) as vq:
+        async with contextlib.aclosing(await Votequorum.initialize()) as vq:
             await vq.aclose()
     for call in (vq.getinfo, vq.next_event, vq.dispatch, vq.finalize):
         with pytest.raises(BadHandle):
