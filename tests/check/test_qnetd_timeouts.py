@@ -11,6 +11,8 @@ from typing import Any
 import pytest
 
 from votequorum_ipc.check import DeviceKind, check
+from votequorum_ipc.check._configuration.quorum_calculator import HealthyCluster
+from votequorum_ipc.check._verdicts.qnetd_timeouts import interruption, lower_timeout, timeout_warning
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 
 from .configurations import conf, run, with_totem, write
@@ -216,3 +218,47 @@ def test_plan_warns_about_new_file(tmp_path: Path) -> None:
         result = run("--from", old, new)
         assert result.exit_code == 0
         assert ("can lose quorum for about 11.4 s" in result.stdout) is (new == slow)
+
+
+def warning_for(text: str) -> str | None:
+    return timeout_warning(parse_corosync_conf(text).cluster, DeviceKind.FFSPLIT)
+
+
+def test_device_without_votes_is_never_late() -> None:
+    assert warning_for(qnetd_conf(40_000).replace("votes: 1", "votes: 0")) is None
+
+
+def test_subsecond_gap_is_nominal() -> None:
+    assert "for about 0.4 s" in warning_for(qnetd_conf(sync_timeout=5000))
+
+
+def test_warning_states_both_delays() -> None:
+    assert "takes up to 48 s to vote, but corosync only waits 36.6 s" in warning_for(qnetd_conf(40_000))
+
+
+@pytest.mark.parametrize(
+    ("timeout", "sync_timeout", "suggested"),
+    [
+        (10_000, 30_000, None),
+        (40_000, 10_001, 10_000),
+        (40_000, 10_000, 5000),
+        (40_000, 5000, 5000),
+        (40_000, 4999, 2000),
+        (40_000, 1999, None),
+    ],
+)
+def test_longest_safe_timeout_is_suggested(timeout: int, sync_timeout: int, suggested: int | None) -> None:
+    """The ring forms after 2 s, so 10 s for both timeouts leaves no time to spare before qnetd's 12 s."""
+    text = with_totem(qnetd_conf(timeout, sync_timeout), "token: 1000", "consensus: 1200", "hold: 200")
+    assert lower_timeout(parse_corosync_conf(text).cluster, DeviceKind.FFSPLIT) == suggested
+
+
+def test_warning_prefers_lower_timeout() -> None:
+    assert "set timeout: 10000, or else sync_timeout: 48000" in warning_for(qnetd_conf(40_000))
+
+
+def test_only_survived_crash_interrupts() -> None:
+    """An isolated node reports to qnetd, and after a fatal failure quorum doesn't return."""
+    cluster = HealthyCluster(parse_corosync_conf(qnetd_conf(40_000)).cluster, DeviceKind.FFSPLIT)
+    failures = check(cluster.config, device=DeviceKind.FFSPLIT).failures
+    assert [str(failure) for failure in failures if interruption(cluster, failure)] == ["node 1", "node 2"]
