@@ -172,3 +172,9 @@ async def test_only_quorum_change_resets_votes(any_many_votes_daemon):
         assert await expected_after_write("quorum.other", "new") == configured
         await cmap.delete("mine.key")
         await cmap.delete("quorum.other")
+
+
+async def test_get_rejects_oversized_buffer(stats):
+    """The response would not fit into the connection."""
+    result = await call(stats, wire.GET, key_name="stats.srp.mcast_retx", value_len=1 << 21)
+    assert result is CsErrorCode.NO_MEMORY
