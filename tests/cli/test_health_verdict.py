@@ -86,6 +86,7 @@ async def test_unread_links_are_unknown(cluster, error, unknown):
     assert [name for name, value in health.figures.items() if value is None] == unknown
     assert health.state is HealthState.UNKNOWN
     assert "links_down is unknown" in health.sentences
+    assert ("cannot read the links" in health.line()) == (error is FAILURE)
 
 
 async def test_unread_list_may_hide_peers():
@@ -193,6 +194,17 @@ async def test_lease_conflict_with_master_wins(votes, conflicts):
     info = overview.status.info
     info = info._replace(quorum=info.total_votes, flags=info.flags | InfoFlags.QDEVICE_MASTER_WINS)
     assert (LEASE_CONFLICT in health_of(with_status(overview, info=info)).sentences) == conflicts
+
+
+async def test_no_lease_conflict_without_margin():
+    overview = with_status(await observe_device([True, True], wait_for_all=True), margin=None)
+    assert health_of(overview).sentences[1:] == ["margin is unknown"]
+
+
+async def test_ok_state_has_no_device_advice(pair):
+    async with await pair.connect(1) as votequorum:
+        await votequorum.qdevice_register("Qdevice")
+    assert judged(await observe(pair), {}, {}).sentences == ["quorate with 2 of 3 votes"]
 
 
 # --- Output ---
