@@ -5,11 +5,12 @@ from __future__ import annotations
 import math
 import re
 import struct
+from types import SimpleNamespace
 from typing import Any, Final
 
 from hypothesis.vendor.pretty import RepresentationPrinter
 
-from votequorum_ipc.strategies.handshakes import SendEvent
+from votequorum_ipc.strategies import cases
 
 from .target import Target
 
@@ -18,7 +19,7 @@ IMPORT: Final = "from votequorum_ipc.strategies.cases import *"
 _LEGACY_IMPORT: Final = re.compile(r"^from (votequorum_ipc\.fuzzing|fuzz)\.cases import \*$", re.MULTILINE)
 """The import line in files written by older releases."""
 
-_LEGACY_NAMES: Final = {"Event": SendEvent}
+_LEGACY_NAMES: Final = {"Event": cases.SendEvent}
 
 _FLOAT_NAMES: Final = {"inf": math.inf, "nan": math.nan, "math": math, "struct": struct}
 """The names with which hypothesis prints floats that aren't finite."""
@@ -28,9 +29,19 @@ class NotReplayable(Exception):
     """The code of a case can't be evaluated."""
 
 
+class _Printer(RepresentationPrinter):
+    """Qualifies a target's own class if `IMPORT` would hide it, as with `Read` or `Close`."""
+
+    def pretty(self, obj: object, **options: Any) -> None:
+        kind = type(obj)
+        if getattr(cases, kind.__name__, kind) is not kind:
+            self.text("target_module.")
+        super().pretty(obj, **options)
+
+
 def as_code(case: Any) -> str:
     """Return an expression for a case."""
-    printer = RepresentationPrinter()
+    printer = _Printer()
     printer.max_seq_length = 0  # By default, a sequence is truncated after 1,000 items.
     printer.pretty(case)
     return _escaped(printer.getvalue())
@@ -39,6 +50,7 @@ def as_code(case: Any) -> str:
 def evaluate(source: str, target: Target) -> dict[str, Any]:
     """Run the code of a failure file, and return its globals. Raise `NotReplayable` if that fails."""
     names = {**_LEGACY_NAMES, **_FLOAT_NAMES, **target.names}
+    names["target_module"] = SimpleNamespace(**target.names)
     try:
         exec(_LEGACY_IMPORT.sub(IMPORT, _escaped(source)), names)
     except Exception as error:

@@ -84,8 +84,10 @@ class Checker:
     def note(self, case: Any, code: str, error: BaseException | None) -> None:
         """Remember a case if it has failed."""
         outcome = classify(error)
-        if error is None or not outcome.is_failure or self.deadline.interrupted:
+        if error is None or not outcome.is_failure:
             return
+        if self.deadline.interrupted or self.deadline.missed_ctrl_c:
+            return  # That may have caused the error.
         if outcome is Outcome.GONE:
             self._shrink_until = -math.inf
         elif self.failure is None:
@@ -128,7 +130,7 @@ class Checker:
     def raise_if_stopped(self, error: BaseException | None) -> None:
         """Raise if Ctrl-C, the time limit or hypothesis has stopped the code that ended with `error`."""
         outcome = classify(error)
-        if outcome is Outcome.INTERRUPTED:
+        if outcome is Outcome.INTERRUPTED or self.deadline.missed_ctrl_c:
             raise KeyboardInterrupt from error
         if self.deadline.interrupted:
             # The interrupted code may have suppressed `OutOfTime`, or converted it to another exception.

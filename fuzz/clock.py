@@ -46,6 +46,8 @@ class Deadline:
         self.until = self._start + seconds
         self.interrupted = False
         """Whether the alarm has interrupted the run."""
+        self.missed_ctrl_c = False
+        """Whether Python has discarded a KeyboardInterrupt; see `_on_unraisable`."""
         self._case_until = math.inf
         self._case_seconds = 0.0
         self._is_enforced = False
@@ -80,10 +82,13 @@ class Deadline:
     def case(self, seconds: float) -> Iterator[None]:
         """Raise `Hangs` if the block takes longer than `seconds`. This only works inside `enforced()`."""
         self._case_seconds = seconds
-        self._case_until = time.monotonic() + seconds
+        until = time.monotonic() + seconds
+        self._case_until = until
         self._arm()
         try:
             yield
+            if self._is_enforced and time.monotonic() >= until:  # The block has suppressed `Hangs`.
+                raise Hangs(f"timed out after {seconds} seconds")
         finally:
             self._case_until = math.inf
             self._arm()
@@ -113,11 +118,14 @@ class Deadline:
     def _on_unraisable(
         self, previous_hook: Callable[[sys.UnraisableHookArgs], object], unraisable: sys.UnraisableHookArgs
     ) -> None:
-        """Repeat the alarm if it fired in a finalizer or a garbage collector callback.
+        """Repeat the alarm, or remember Ctrl-C, if it arrived in a finalizer or a garbage collector callback.
 
         Python discards exceptions there. This is common, because a signal that arrives during a garbage
         collection is handled in the callback that hypothesis installs.
         """
+        if isinstance(unraisable.exc_value, KeyboardInterrupt):
+            self.missed_ctrl_c = True
+            return
         if not isinstance(unraisable.exc_value, OutOfTime | Hangs):
             previous_hook(unraisable)
             return

@@ -60,13 +60,14 @@ def classify(error: BaseException | None) -> Outcome:
     return Outcome.FAILED
 
 
-def _follows_interrupt(error: BaseException | None) -> bool:
+def _follows_interrupt(error: BaseException) -> bool:
     """Return whether Ctrl-C caused the error. A cleanup may fail after it, and raise another exception."""
-    while error is not None:
-        if any(isinstance(leaf, KeyboardInterrupt) for leaf in _leaves(error)):
-            return True
-        error = error.__context__
-    return False
+    related = [error]
+    for current in related:
+        causes = [current.__context__, *_leaves(current)]
+        # A group can be the context of its own member.
+        related += [cause for cause in causes if cause is not None and cause not in related]
+    return any(isinstance(each, KeyboardInterrupt) for each in related)
 
 
 def _leaves(error: BaseException) -> Iterator[BaseException]:

@@ -11,6 +11,7 @@ cases, so its run continues.
 from __future__ import annotations
 
 import contextlib
+import math
 import random
 import warnings
 from collections.abc import Callable, Iterator
@@ -186,7 +187,8 @@ class Run:
                 with self.storing_failure():
                     mode.run_round(self.checker, Round(seeds.getrandbits(32), cases, self.database))
             except Unsatisfiable:
-                if self.checker.count == 0:
+                # Valid cases may just be rare, but without a time limit, we could search forever.
+                if self.checker.count == 0 or self.checker.deadline.until == math.inf:
                     return
 
     @contextlib.contextmanager

@@ -14,7 +14,7 @@ import importlib.util
 import sys
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, Final, Protocol
@@ -137,7 +137,7 @@ def load_target(path: Path) -> Target:
     names = _run_file(path)
     if targets := names.get("TARGETS"):
         target: Target = targets[0]
-        return target
+        return replace(target, names={**names, **target.names})
     missing = [name for name in ("CASES", "check") if name not in names]
     if missing:
         raise NoTarget(

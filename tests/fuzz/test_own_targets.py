@@ -4,7 +4,9 @@ import asyncio
 import contextlib
 import functools
 import math
+import signal
 import sys
+import weakref
 from types import SimpleNamespace
 
 import hypothesis
@@ -99,6 +101,20 @@ def interrupt_and_fail_cleanup():
         fail()
 
 
+def interrupt_finalizer():
+    """Python discards the exception. Ctrl-C also stops the child processes, so the case then fails."""
+    weakref.finalize(set(), interrupt)
+    fail()
+
+
+def interrupt_task():
+    try:
+        interrupt_and_fail_cleanup()
+    except ValueError as error:
+        group = ExceptionGroup("nursery", [error])
+    raise group
+
+
 @pytest.fixture
 def run(tmp_path):
     return functools.partial(fuzz, minutes=math.inf, cases=30, directory=tmp_path, first_seed=1)
@@ -144,6 +160,25 @@ def test_rejected_cases_do_not_count(run):
     assert run(plain(check), cases=110).cases == len(checked) == 110
 
 
+def test_run_ends_if_cases_run_out(run):
+    seen = set()
+
+    def check(case):
+        assume(case not in seen)
+        seen.add(case)
+
+    assert run(plain(check, st.booleans())).cases == 2
+
+
+def test_suppressed_timeout_is_a_failure(run, monkeypatch):
+    def hang(case):
+        with contextlib.suppress(Exception):
+            signal.pause()
+
+    monkeypatch.setattr("fuzz.checker.CASE_TIMEOUT", 0.01)
+    assert run(plain(hang, st.none()), cases=1).failures
+
+
 def test_rejection_hides_no_other_error(run):
     def check(case):
         raise BaseExceptionGroup("nursery", [pytest.skip.Exception(), KeyError()])
@@ -152,7 +187,9 @@ def test_rejection_hides_no_other_error(run):
 
 
 @both_kinds
-@pytest.mark.parametrize("action", [in_nursery(interrupt), interrupt_and_fail_cleanup])
+@pytest.mark.parametrize(
+    "action", [in_nursery(interrupt), interrupt_and_fail_cleanup, interrupt_finalizer, interrupt_task]
+)
 def test_wrapped_ctrl_c_interrupts(kind, action, run):
     report = run(kind(if_large(action)))
     assert (report.interrupted, report.failures) == (True, [])
@@ -261,6 +298,32 @@ def test_replay_gets_same_case(case, run, tmp_path):
     seen = []
     replay(plain(seen.append), name, tmp_path, times=1)
     assert repr(seen) == repr([case])
+
+
+OWN_CLASS = """
+import contextlib, dataclasses, types
+from fuzz.target import Target
+from votequorum_ipc.strategies import cases
+
+@dataclasses.dataclass
+class Close:
+    connection: int
+
+CASES = st.just([Close(1), cases.Close(1)])
+
+def check(case):
+    assert case != [Close(1), cases.Close(1)]
+"""
+TARGETS = (
+    "TARGETS = [Target('own', '', CASES, lambda: contextlib.nullcontext(types.SimpleNamespace(check=check)))]"
+)
+
+
+@pytest.mark.parametrize("source", [OWN_CLASS, OWN_CLASS + TARGETS], ids=["check", "targets"])
+def test_own_class_may_share_our_name(source, run_file, tmp_path):
+    run_file(source)
+    [path] = tmp_path.glob("own/failures/*.py")
+    assert "fails 5 of 5 times (originally failed 5 of 5" in run_file(source, "--replay", str(path)).stdout
 
 
 def test_interactive_case_is_only_retried(run, tmp_path):
