@@ -143,6 +143,13 @@ def test_script_name_outweighs_options(command):
     assert pauses.patience_for(command.format("pauses.py").split()).idle_timeout > 3
 
 
+@pytest.mark.usefixtures("client")
+def test_option_value_is_no_script_name():
+    pauses.remember_pause(["client", "--config", "a", "--once"], 0)
+    pauses.remember_pause(["client", "--config", "b", "--watch"], 3)
+    assert pauses.patience_for(["client", "--config", "a", "--watch"]).idle_timeout > 3
+
+
 @pytest.mark.parametrize(
     ("mode", "warning"), [("fail", "status 1 although the server was healthy"), ("no-calls", "no response")]
 )
