@@ -49,6 +49,7 @@ async def survives_takeover(config, holder):
         ([3, 1, 1], 2),
         ([2, 2, 1], 1),
         ([2, 1], 1),
+        ([3, 1], 1),
     ],
     ids=str,
 )
