@@ -287,7 +287,6 @@ def test_attacks_can_leave_the_transport_undamaged(steps: tuple[Step, ...]) -> N
                 assert isinstance(step, Close)
 
 
-@pytest.mark.extended
 @given(server_scripts(damage=False))
 @many_examples
 def test_fuzz_server_can_be_limited_to_intact_messages(script: ServerScript) -> None:
