@@ -22,6 +22,8 @@ from fuzz.runner import fuzz
 from fuzz.target import Gone, Target
 from tests.fuzz import command
 
+pytestmark = pytest.mark.sweep
+
 NUMBERS = st.integers(0, 10_000)
 
 
@@ -231,6 +233,7 @@ def test_time_limit_before_first_case_fails(run_file):
     assert run_file("check = print", "--minutes", "1e-12").exit_code == 1
 
 
+@pytest.mark.extended
 def test_machine_that_rejects_all_fails(run):
     report = run(stateful(lambda case: reject()), cases=1)
     assert (report.cases, report.failures, report.exit_status) == (0, [], 1)
