@@ -193,6 +193,21 @@ def test_xxd_with_collapsed_spaces_is_parsed(data):
     assert [found.data for found in pasted(collapsed(xxd(data)))] == [data]
 
 
+@pytest.mark.parametrize(
+    ("row", "data"),
+    [("4142 0043 ....", b"AB\0C"), ("41 42 43", b"ABC")],
+    ids=["stale-text", "hex-of-same-width"],
+)
+def test_text_column_is_found_by_width(row, data):
+    assert [found.data for found in pasted(f"00000000: {row}")] == [data]
+
+
+def test_text_column_of_wrong_width_raises():
+    """The row may have lost some of its bytes."""
+    with pytest.raises(MessageError, match="invalid hex"):
+        list(pasted("00000000: 4142 AB.C"))
+
+
 def test_timestamps_and_mac_addresses_are_not_decoded():
     text = f"12:30:00\n02:42:ac:11:00:02\n{SETVOTES.hex(':')}\n"
     assert [found.data for found in pasted(text)] == [SETVOTES]
