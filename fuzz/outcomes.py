@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterator
 from typing import Final
 from unittest import SkipTest
 
 import pytest
 from hypothesis.errors import StopTest, UnsatisfiedAssumption
+
+from votequorum_ipc._util.exception_groups import leaf_exceptions
 
 from .clock import OutOfTime
 from .target import Gone, NotCheckable
@@ -50,7 +51,7 @@ def classify(error: BaseException | None) -> Outcome:
         return Outcome.PASSED
     if _follows_interrupt(error):
         return Outcome.INTERRUPTED
-    leaves = list(_leaves(error))
+    leaves = leaf_exceptions(error)
     if any(isinstance(leaf, _ABORTS) for leaf in leaves):
         return Outcome.ABORTED
     if all(isinstance(leaf, _REJECTIONS) for leaf in leaves):
@@ -64,16 +65,7 @@ def _follows_interrupt(error: BaseException) -> bool:
     """Return whether Ctrl-C caused the error. A cleanup may fail after it, and raise another exception."""
     related = [error]
     for current in related:
-        causes = [current.__context__, *_leaves(current)]
+        causes = [current.__context__, *leaf_exceptions(current)]
         # A group can be the context of its own member.
         related += [cause for cause in causes if cause is not None and cause not in related]
     return any(isinstance(each, KeyboardInterrupt) for each in related)
-
-
-def _leaves(error: BaseException) -> Iterator[BaseException]:
-    """Unwrap exception groups. A trio nursery puts even a single exception in one."""
-    if isinstance(error, BaseExceptionGroup):
-        for member in error.exceptions:
-            yield from _leaves(member)
-    else:
-        yield error

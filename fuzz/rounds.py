@@ -72,17 +72,18 @@ def _guided_round(checker: Checker, round_: Round, guide: Guide) -> None:
 
 def _machine_round(checker: Checker, round_: Round) -> None:
     assert checker.target.machine is not None
-    completed: list[Any] = []
+    completed: list[tuple[Any, str]] = []
 
     def on_complete(case: Any) -> None:
-        completed.append(case)
+        code = as_code(case)
+        completed.append((case, code))
         # Note a step's error now, because the time may run out during the rest of `teardown`.
-        checker.note(case, as_code(case), sys.exception())
+        checker.note(case, code, sys.exception())
 
     def conclude(error: BaseException | None) -> None:
         if completed:
-            case = completed.pop()
-            checker.note(case, as_code(case), error)
+            case, code = completed.pop()
+            checker.note(case, code, error)
         checker.conclude(error)
 
     machine: Any = checker.target.machine(checker.session, on_complete)

@@ -17,6 +17,7 @@ from hypothesis import strategies as st
 
 from fuzz.runner import run_examples
 from fuzz.targets import client, codec, hostile_server, ring
+from votequorum_ipc._util.exception_groups import leaf_exceptions
 from votequorum_ipc.errors import MessageError
 from votequorum_ipc.ipc import exchange
 from votequorum_ipc.ring import buffer as ring_module
@@ -96,13 +97,7 @@ def test_client_fuzzer_finds_injected_crash(
     monkeypatch.setattr(exchange.Exchange, "_deliver", careless)
     scripts = st.builds(ServerScript, actions=st.tuples(st.sampled_from(Act)))
     monkeypatch.setattr(hostile_server, "TARGETS", [replace(hostile_server.TARGETS[0], cases=scripts)])
-    assert {type(error) for error in leaves(failure_of(hostile_server, seed=6))} == {Unexpected}
-
-
-def leaves(error: BaseException) -> list[BaseException]:
-    if isinstance(error, BaseExceptionGroup):
-        return [leaf for child in error.exceptions for leaf in leaves(child)]
-    return [error]
+    assert {type(error) for error in leaf_exceptions(failure_of(hostile_server, seed=6))} == {Unexpected}
 
 
 def bursts_of_nodelists(monkeypatch: pytest.MonkeyPatch, decode: Callable[[bytes], Any]) -> BaseException:

@@ -68,14 +68,15 @@ def preserve_exception_group() -> Iterator[Callable[[], contextlib.AbstractConte
     try:
         yield record_original
     except BaseExceptionGroup as group:
-        if original is not None and _leaves(original) == _leaves(group):
+        if original is not None and leaf_exceptions(original) == leaf_exceptions(group):
             reraise(original)
         raise
 
 
-def _leaves(error: BaseException) -> list[BaseException]:
+def leaf_exceptions(error: BaseException) -> list[BaseException]:
+    """Unwrap exception groups. A trio nursery puts even a single exception in one."""
     if isinstance(error, BaseExceptionGroup):
-        return [leaf for member in error.exceptions for leaf in _leaves(member)]
+        return [leaf for member in error.exceptions for leaf in leaf_exceptions(member)]
     return [error]
 
 
