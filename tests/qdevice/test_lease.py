@@ -109,6 +109,19 @@ async def test_only_partition_with_lease_gets_vote(new_lease):
     assert await first(view_of(1))
 
 
+async def test_holder_keeps_lease_after_outage(tmp_path, lease_time):
+    """No partition had a majority, so nobody renewed the lease. A takeover would delay the vote."""
+    holder = Lease(tmp_path)
+    other = Lease(tmp_path)
+    assert await holder(view_of(1))
+    for _ in range(10):
+        lease_time(2)
+        assert not await holder(view_of(1, _minority_reason="minority"))
+        assert not await other(view_of(2, _minority_reason="minority"))
+    assert await other(view_of(2, members=(1, 2)))
+    assert await holder(view_of(1, members=(1, 2)))
+
+
 async def test_unrenewed_lease_is_taken_over(lease_time, new_lease):
     async def take_over(lease, node):
         assert not await lease(view_of(node))
