@@ -207,6 +207,7 @@ def peak_memory(layout: Layout, data: bytes) -> int:
     """Return the peak memory use in bytes while decoding a message, including the result."""
     decode = layout.decode
     decode(data)  # Fill any caches before we measure.
+    gc.collect()  # Garbage and free lists from earlier tests would affect the peak.
     tracemalloc.start()
     try:
         result = decode(data)
