@@ -84,7 +84,7 @@ class Quorum(Handle[QuorumEvent]):
             quorum_notify: Called with a `QuorumV0Notification` or a `QuorumV1Notification`, depending on the
                 model.
             nodelist_notify: Called when a new membership is formed. Model 1 only.
-            address: Where to connect. The default is the local corosync; see `votequorum_ipc.ipc.connect`.
+            address: See `Votequorum.initialize`.
             server_uids: The users that the server may run as; see `votequorum_ipc.ipc.connect`.
 
         Raises:

@@ -54,7 +54,8 @@ async def connect(
             `Connection.max_msg_size`.
         address: None for the service's default socket, "@name" for another abstract socket, the path of a
             socket in the file system, or a connected stream socket. If you pass a socket object, the
-            connection takes ownership of it.
+            connection takes ownership of it. "{service}" is replaced with `service`, and the rest of the
+            address is taken literally.
         server_uids: The user ids that the server may run as. If `address` is None, the default is root and
             the caller's effective uid. With an explicit address, the default is any user.
 

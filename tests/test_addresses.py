@@ -1,0 +1,40 @@
+"""Which socket a client connects to."""
+
+from pathlib import Path
+
+import pytest
+
+from votequorum_ipc import Cfg, Cmap, Cpg, Library, Quorum, Votequorum, ipc
+
+other_clients = pytest.mark.parametrize("client", [Quorum, Cmap, Cfg, Cpg])
+
+
+async def test_reading_key_keeps_votes(cluster):
+    """The votequorum service would take this request for `setvotes`."""
+    address = cluster.address(1).replace("{service}", "votequorum")
+    async with Votequorum.initialize(address=address) as vq, Cmap.initialize(address=address) as cmap:
+        before = await vq.getinfo()
+        assert await cmap.get("totem.cluster_name") == "simulated"
+        assert await vq.getinfo() == before
+
+
+@other_clients
+@pytest.mark.parametrize("kind", [str, Path])
+async def test_votequorum_suffix_is_replaced(client, kind, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with pytest.raises(Library, match=rf"socket my-{client.__name__.lower()}\b"):
+        await client.initialize(address=kind("my-votequorum"))
+
+
+@other_clients
+@pytest.mark.parametrize("address", ["my-quorum", "my-cmap", "votequorum.sock"])
+async def test_other_address_is_literal(client, address, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with pytest.raises(Library, match=rf"socket {address}\b"):
+        await client.initialize(address=address)
+
+
+async def test_ipc_connect_is_literal(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with pytest.raises(Library, match="socket my-votequorum"):
+        await ipc.connect("cmap", address="my-votequorum")
