@@ -157,6 +157,17 @@ async def test_get_all(cmap):
     assert await cmap.get_all([]) == {}
 
 
+async def test_get_all_accepts_generator(cmap):
+    keys = (f"nodelist.node.{index}.nodeid" for index in (0, 2))
+    assert await cmap.get_all(keys) == {"nodelist.node.0.nodeid": 1, "nodelist.node.2.nodeid": 3}
+
+
+async def test_get_all_warns_about_string(cmap):
+    with pytest.warns(UserWarning, match=r"\['totem.version'\]") as caught:
+        assert await cmap.get_all("totem.version") == {}
+    assert caught[0].filename == __file__
+
+
 async def test_get_or_none(cmap):
     await cmap.set("example.key", 0, ValueType.UINT8)
     assert await cmap.get_or_none("example.key") == 0

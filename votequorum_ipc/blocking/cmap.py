@@ -3,7 +3,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterable
 
 from .._runtime.blocking_backend import RunLock, run_blocking
 from ..cmap import Cmap as AsyncCmap
@@ -83,8 +83,11 @@ class Cmap(Handle[KeyChange]):
         """
         return self._run(self._handle.items(prefix), timeout)
 
-    def get_all(self, keys: Sequence[str], *, timeout: float | None = None) -> dict[str, Value]:
-        """Read several keys in one batch. Keys that do not exist are omitted from the result."""
+    def get_all(self, keys: Iterable[str], *, timeout: float | None = None) -> dict[str, Value]:
+        """Read several keys in one batch. Keys that do not exist are omitted from the result.
+
+        A bare string causes a warning, because each of its characters counts as a key.
+        """
         return self._run(self._handle.get_all(keys), timeout)
 
     def get_or_none(self, key: str, *, timeout: float | None = None) -> Value | None:
