@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import gc
 import mmap
 import os
 import signal
 import sys
+import threading
 from collections.abc import AsyncIterator
 from pathlib import Path
 from unittest import mock
@@ -20,8 +22,9 @@ from harness.host import ROOT
 from harness.waiting import eventually
 from tests.conftest import StartDaemon
 from tests.support import assert_no_leaks
-from votequorum_ipc import MessageError, NoMemory, Votequorum
-from votequorum_ipc.ring.memory import check_lengths, create_memory, open_memory
+from votequorum_ipc import Access, MessageError, NoMemory, Votequorum
+from votequorum_ipc.ring import memory as memory_module
+from votequorum_ipc.ring.memory import MappedMemory, check_lengths, create_memory, open_memory
 
 
 @pytest.fixture
@@ -46,6 +49,60 @@ def test_file_must_reach_its_last_page(path, trusted, size, shortest):
         os.truncate(path, shortest - 1)
         with pytest.raises(MessageError, match=f"truncated to {shortest - 1} bytes"):
             check_lengths([memory])
+
+
+def test_length_check_keeps_gil(memory, path):
+    """The other thread waits for the GIL, and only gets it if we release it."""
+    may_run = threading.Event()
+    runs = []
+    thread = threading.Thread(target=lambda: runs.append(may_run.wait()))
+    with contextlib.ExitStack() as cleanup:
+        mapped = cleanup.enter_context(contextlib.closing(open_memory(path, 8192, trusted=True)))
+        cleanup.callback(gc.enable)
+        gc.disable()  # a finalizer could release the GIL
+        cleanup.callback(sys.setswitchinterval, sys.getswitchinterval())
+        sys.setswitchinterval(1000)
+        thread.start()
+        cleanup.callback(thread.join)
+        may_run.set()
+        check_lengths([mapped] * 20_000)
+        assert runs == []
+
+
+def test_length_check_without_lseek(memory, path, monkeypatch):
+    monkeypatch.setattr(memory_module, "_lseek", mock.Mock(return_value=-1))
+    with contextlib.closing(open_memory(path, 8192, trusted=True)) as mapped:
+        check_lengths([mapped])
+        os.truncate(path, 4096)
+        with pytest.raises(MessageError, match="truncated to 4096 bytes"):
+            check_lengths([mapped])
+
+
+def test_mapped_file_uses_one_descriptor(memory, path):
+    def count_descriptors():
+        return sum(os.path.realpath(link) == path for link in Path("/proc/self/fd").iterdir())
+
+    before = count_descriptors()
+    with contextlib.closing(open_memory(path, 8192, trusted=True)):
+        assert count_descriptors() == before + 1
+    assert count_descriptors() == before
+    assert path not in Path("/proc/self/maps").read_text()
+
+
+def test_closed_mapping_ignores_reused_descriptor(memory, path):
+    with Path(path).open("r+b") as file:
+        mapped = MappedMemory(file.fileno(), 8192)
+        mapped.close()
+        with Path(path).open("rb", buffering=0) as other:
+            with pytest.raises(OSError, match="Bad file descriptor"):
+                mapped.length()
+            mapped.close()
+            assert other.tell() == 0
+
+
+def test_read_only_file_cannot_be_mapped(memory, path):
+    with assert_no_leaks(), Path(path).open("rb") as file, pytest.raises(Access, match="cannot map"):
+        MappedMemory(file.fileno(), 8192)
 
 
 def test_read_beyond_end_raises(memory, path):

@@ -20,15 +20,26 @@ import ctypes
 import mmap
 import os
 import struct
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from typing import Any, Final, Protocol
 
-from ..errors import MessageError, error_from_errno
+from ..errors import CsError, MessageError, error_from_errno
 from .files import create_shared_file, open_shared_file
 
 WORD: Final = 4
 _MIN_PAGE_SIZE: Final = 4096
 _UINT32: Final = struct.Struct("=I")
+
+_MAP_FIXED: Final = 0x10
+"""From asm-generic/mman-common.h. The `mmap` module doesn't define it."""
+
+_ZERO_OFFSET: Final = ctypes.c_long(0)
+
+_mmap = ctypes.CDLL(None, use_errno=True).mmap
+_mmap.restype = ctypes.c_void_p
+
+_lseek = ctypes.PyDLL(None).lseek  # PyDLL keeps the GIL
+_lseek.restype = ctypes.c_long
 
 
 class Words(Protocol):
@@ -48,8 +59,9 @@ class Memory(Protocol):
     """The contents of the file, as bytes. Reading a slice returns a copy."""
     min_length: int
     """The size, in bytes, below which the file counts as truncated. At this size, the mapping is valid."""
-    length: Callable[[], int]
-    """A function that returns the current file size."""
+
+    def length(self) -> int:
+        """Return the current file size."""
 
     def address(self, word: int) -> int:
         """Return the address of a word, for use in C calls. It is valid until `close`."""
@@ -63,11 +75,21 @@ class MappedMemory(Memory):
 
     def __init__(self, fd: int, size: int) -> None:
         """Map the file. The caller keeps ownership of `fd`."""
-        self.content = map_shared(fd, size)
-        self.length = self.content.size
+        try:
+            self.content = _map_without_descriptor(fd, size)
+            self._fd = os.dup(fd)
+        except OSError as error:
+            raise _mapping_failed(error) from error
         self.min_length = _min_length(size)
         with memoryview(self.content) as view, view[: size - size % WORD] as whole:
             self.words = whole.cast("I")
+
+    def length(self) -> int:
+        # `os.fstat` releases the GIL. Beside a busy thread, getting it back takes 5 ms for each file.
+        length: int = _lseek(self._fd, _ZERO_OFFSET, os.SEEK_END)
+        if length < 0:
+            return os.fstat(self._fd).st_size
+        return length
 
     def address(self, word: int) -> int:
         return _address(self.content) + word * WORD
@@ -75,6 +97,10 @@ class MappedMemory(Memory):
     def close(self) -> None:
         self.words.release()
         self.content.close()
+        fd = self._fd
+        self._fd = -1  # so that `length` can never move the position of another file
+        if fd >= 0:
+            os.close(fd)
 
 
 class GuardedMemory(Memory):
@@ -171,9 +197,30 @@ def map_shared(fd: int, size: int) -> mmap.mmap:
     try:
         return mmap.mmap(fd, size)
     except OSError as error:
-        raise error_from_errno(error.errno, f"cannot map shared memory: {error.strerror}") from error
+        raise _mapping_failed(error) from error
     except ValueError as error:
         raise MessageError(f"truncated to less than {size} bytes", field="shared file") from error
+
+
+def _map_without_descriptor(fd: int, size: int) -> mmap.mmap:
+    """Map a file, but without the hidden duplicate of `fd` that `mmap.mmap(fd, size)` would keep open.
+
+    `trackfd=False` would require Python 3.13, so we map the file over anonymous memory.
+    """
+    mapping = mmap.mmap(-1, size, mmap.MAP_PRIVATE)
+    address = _address(mapping)
+    protection = mmap.PROT_READ | mmap.PROT_WRITE
+    flags = mmap.MAP_SHARED | _MAP_FIXED
+    result = _mmap(ctypes.c_void_p(address), ctypes.c_size_t(size), protection, flags, fd, _ZERO_OFFSET)
+    if result != address:
+        number = ctypes.get_errno()
+        mapping.close()
+        raise OSError(number, os.strerror(number))
+    return mapping
+
+
+def _mapping_failed(error: OSError) -> CsError:
+    return error_from_errno(error.errno, f"cannot map shared memory: {error.strerror}")
 
 
 def _address(mapping: mmap.mmap) -> int:

@@ -30,6 +30,7 @@ FAULTS: Final[Mapping[str, tuple[str, ...]]] = {
     "newfstatat": ("EACCES", "ENOENT", "ENOMEM"),
     "lstat": ("EACCES", "ENOENT", "ENOMEM"),
     "fstat": ("ENOMEM",),
+    "lseek": ("EINVAL",),
     "fcntl": ("EMFILE", "EINVAL", "EAGAIN"),
     "ioctl": ("ENOTTY", "EINVAL"),
     "dup": ("EMFILE",),
