@@ -325,6 +325,8 @@ class Handle(Generic[EventT]):
             BadHandle: The handle was finalized before the call, or while a callback was running.
             InvalidParam: `flags` is not a `DispatchFlags` value.
             Library: The connection to the daemon was lost.
+            MessageError: An event could not be decoded. That event is skipped.
+            QueueFull: Too many events were unread, so the connection was closed; see `events`.
         """
         was_accessible = self._connection._is_accessible()
         await checkpoint()  # even if we fail, so that a loop that retries the call can be cancelled

@@ -194,6 +194,9 @@ class Handle(Generic[EventT]):
             BadHandle: The handle was finalized before the call, or by this thread during a callback.
             InvalidParam: `flags` is not a `DispatchFlags` value.
             Library: The connection to the daemon was lost.
+            MessageError: An event could not be decoded. That event is skipped.
+            QueueFull: Too many events were unread, so the connection was closed; see `events`.
+            Timeout: `timeout` expired.
         """
         self._handle.connection._check_open()
         try:

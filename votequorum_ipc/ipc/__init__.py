@@ -6,6 +6,7 @@ receive events with `next_event`. Messages are `bytes` and include their header.
 | modules | purpose |
 |---|---|
 | `opening`, `handshake`, `identity` | connect, and authenticate the server |
+| `connecting` | allow both `await connect(...)` and `async with connect(...)` |
 | `attempts` | end the connection attempts of an object that is being closed |
 | `diagnosis` | explain why connecting failed |
 | `connection`, `multiplex` | the public API |
@@ -15,6 +16,8 @@ receive events with `next_event`. Messages are `bytes` and include their header.
 | `transport`, `shm`, `datagram` | carry messages over shared memory or sockets |
 | `lifetime`, `resources` | track a connection's state, and release its file descriptors and shared memory |
 | `lingering` | keep a closed connection's socket open until a pending registration is answered |
+| `debug_log` | log each message at DEBUG level |
+| `blocking_backend` | the former name of a module in `_runtime`, kept for backward compatibility |
 """
 
 from __future__ import annotations
