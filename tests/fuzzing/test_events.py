@@ -1,5 +1,6 @@
 """The healthy server delivers every event to a client that waits without sending another request."""
 
+import contextlib
 import math
 import socket
 
@@ -7,12 +8,15 @@ import pytest
 import trio
 
 from harness.waiting import DEADLINE, eventually
+from votequorum_ipc import TrackType
 from votequorum_ipc.addresses import locate
+from votequorum_ipc.blocking import Cmap, Cpg
 from votequorum_ipc.fuzzing._hostile_server.connection import ScriptedServer, Session
+from votequorum_ipc.fuzzing.attacker import Attacker
 from votequorum_ipc.fuzzing.server import running_server
 from votequorum_ipc.ipc import connect
-from votequorum_ipc.strategies.cases import Emit, Fault, ServerScript
-from votequorum_ipc.wire import quorum
+from votequorum_ipc.strategies.cases import Close, Connect, Emit, Fault, Send, ServerScript
+from votequorum_ipc.wire import cpg, quorum
 from votequorum_ipc.wire.setup import CONNECTION_REQUEST, CONNECTION_RESPONSE
 
 
@@ -73,3 +77,27 @@ async def test_idle_server_rarely_wakes(autojump_clock, unread_events, max_steps
             nursery.cancel_scope.cancel()
     assert session.sent
     assert counter.steps <= max_steps
+
+
+def test_disconnect_notifies_group():
+    join = Send(0, cpg.JOIN.encode(group_name="group", pid=1, flags=0))
+    with (
+        healthy_server() as server,
+        Cpg.initialize(address=server.address) as member,
+        contextlib.closing(Attacker(server.address, step_timeout=DEADLINE)) as other,
+    ):
+        member.join("group")
+        other.perform([Connect(0, "cpg"), join, Close(0)])
+        sizes = [len(member.next_event(timeout=DEADLINE).members) for _ in range(3)]
+    assert sizes == [1, 2, 1]
+
+
+def test_connection_notifies_stats_tracker():
+    with (
+        healthy_server() as server,
+        Cmap.initialize(address=server.address, map="stats") as stats,
+        contextlib.closing(Attacker(server.address, step_timeout=DEADLINE)) as other,
+    ):
+        stats.track_add("stats.ipcs.", TrackType.ADD | TrackType.DELETE | TrackType.PREFIX)
+        other.perform([Connect(0, "quorum")])
+        assert stats.next_event(timeout=DEADLINE).key.startswith("stats.ipcs.service")
