@@ -1,0 +1,56 @@
+"""Find the mistakes in handwritten faults, which would otherwise leave the server healthy without notice."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from ...addresses import KNOWN_SERVICES
+from ...errors import CsErrorCode
+from ...strategies import Happening, ServerScript
+from ...strategies.actions import CONNECTION, Act, Emit, Fault
+from ...strategies.services import resolve_services, select_names
+from ...wire import Kind, ServiceMessages
+
+
+def find_mistakes(script: ServerScript, served: Sequence[ServiceMessages]) -> list[str]:
+    """Describe each fault that can't do what it says.
+
+    A fault for a known service that is not in `served` is no mistake, because generated scripts have those.
+    """
+    declarations = resolve_services([*KNOWN_SERVICES, *script.services, *served])
+    services = {service.name: service for service in declarations}
+    mistakes = []
+    for fault in script.faults:
+        try:
+            _check_fault(fault, services)
+        except ValueError as error:
+            mistakes.append(f"Fault({fault.service!r}, {fault.message!r}, ...): {error}")
+    return mistakes
+
+
+def _check_fault(fault: Fault, services: Mapping[str, ServiceMessages]) -> None:
+    if not all(isinstance(name, str) for name in (fault.service, fault.message)):
+        raise ValueError("the names must be strings, such as 'quorum' and 'getquorate response'")
+    select_names("service", fault.service, services)
+    layouts = services[fault.service].layouts
+    kinds = {str(layout): layout.kind for layout in layouts if layout.kind is not Kind.REQUEST}
+    select_names("response or event", fault.message, [CONNECTION, *kinds])
+    if isinstance(fault.effect, Emit):
+        select_names("event", [fault.effect.message], kinds)
+    elif problem := _effect_problem(fault.effect, kinds.get(fault.message)):
+        raise ValueError(problem)
+
+
+def _effect_problem(effect: object, kind: Kind | None) -> str | None:
+    """Return why a kind of message doesn't support an effect. For the handshake, `kind` is None."""
+    if isinstance(effect, dict):
+        return None
+    if isinstance(effect, CsErrorCode | Exception | type):  # A `CsErrorCode` would count as a delay.
+        return "to send an error, the effect must be {'error': code}"
+    if kind is None and effect is not Act.ANSWER_LAST:
+        return "the handshake only supports {'error': -errno}, an Emit or Act.ANSWER_LAST"
+    if kind is Kind.EVENT:
+        return "an event only supports a dict or an Emit"
+    if not isinstance(effect, Happening | Act | int | float):
+        return "a response only supports a dict, an Emit, a Happening, an Act or a delay"
+    return None
