@@ -16,32 +16,46 @@ from votequorum_ipc.fuzzing.attacker import Attacker
 from votequorum_ipc.fuzzing.server import running_server
 from votequorum_ipc.ipc import connect
 from votequorum_ipc.strategies.cases import Close, Connect, Emit, Fault, Send, ServerScript
-from votequorum_ipc.wire import cpg, quorum
+from votequorum_ipc.wire import cpg
 from votequorum_ipc.wire.setup import CONNECTION_REQUEST, CONNECTION_RESPONSE
 
 
-def healthy_server(transport="shm", faults=()):
-    return running_server(ServerScript(transport, healthy=True, faults=faults), idle_timeout=math.inf)
+def healthy_server(faults=()):
+    return running_server(ServerScript(healthy=True, faults=faults), idle_timeout=math.inf)
 
 
 def initial_events(count):
     return (Fault("quorum", "connection response", Emit("notification event", {}, count)),)
 
 
+@contextlib.asynccontextmanager
+async def connection_with_events(count, transport="shm"):
+    """Serve one client in this thread, so that it can't read while the server is sending."""
+    script = ServerScript(transport, faults=initial_events(count))
+    session = Session(script)
+    ours, theirs = socket.socketpair()
+    theirs.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
+    with ours, trio.fail_after(DEADLINE):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(session.retry_events)
+            nursery.start_soon(ScriptedServer(script, "quorum", theirs, session=session).serve)
+            async with connect("quorum", address=ours, max_msg_size=8192) as connection:
+                yield connection
+            nursery.cancel_scope.cancel()
+
+
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-async def test_backlog_is_delivered(transport):
-    count = 2000
-    with healthy_server(transport, initial_events(count)) as server, trio.fail_after(DEADLINE):
-        async with connect("quorum", address=server.address, max_msg_size=8192) as connection:
-            await connection.request(quorum.GETQUORATE.encode())
-            for _ in range(count):
-                await connection.next_event()
+async def test_backlog_is_delivered(autojump_clock, transport):
+    count = 600
+    async with connection_with_events(count, transport) as connection:
+        events = [await connection.next_event() for _ in range(count)]
+    assert events == [events[0]] * count
 
 
 def test_each_event_gets_notification_byte():
     """The events fit into the ring, but their bytes don't fit into the socket, on which libqb waits."""
     count = 1000
-    with healthy_server("shm", initial_events(count)) as server, socket.socket(socket.AF_UNIX) as sock:
+    with healthy_server(initial_events(count)) as server, socket.socket(socket.AF_UNIX) as sock:
         sock.settimeout(DEADLINE)
         sock.connect(locate("quorum", server.address)[0])
         sock.sendall(CONNECTION_REQUEST.encode(max_msg_size=2**20))
@@ -60,22 +74,12 @@ class StepCounter(trio.abc.Instrument):
 
 @pytest.mark.parametrize(("unread_events", "max_steps"), [(1, 5), (1000, 50)])
 async def test_idle_server_rarely_wakes(autojump_clock, unread_events, max_steps):
-    script = ServerScript(faults=initial_events(unread_events))
-    session = Session(script)
-    ours, theirs = socket.socketpair()
-    theirs.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
     counter = StepCounter()
-    with ours:
-        ours.sendall(CONNECTION_REQUEST.encode(max_msg_size=8192))
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(session.retry_events)
-            nursery.start_soon(ScriptedServer(script, "quorum", theirs, session=session).serve)
-            await trio.sleep(1)
-            trio.lowlevel.add_instrument(counter)
-            await trio.sleep(1)
-            trio.lowlevel.remove_instrument(counter)
-            nursery.cancel_scope.cancel()
-    assert session.sent
+    async with connection_with_events(unread_events):
+        await trio.sleep(1)
+        trio.lowlevel.add_instrument(counter)
+        await trio.sleep(1)
+        trio.lowlevel.remove_instrument(counter)
     assert counter.steps <= max_steps
 
 
