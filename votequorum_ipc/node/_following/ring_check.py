@@ -104,24 +104,7 @@ class RingCheck:
         values = await self._read_statistics(keys)
         self.is_informed = bool(values)
         await self._track_recoveries(ring_id, values)
-
-        misses = []
-        if values.get(_NEWEST_MISS_KEY) not in (None, self.pauses.newest_miss):
-            misses = scheduling_misses(await self._read_statistics(SCHEDULING_MISS_KEYS))
-        self.pauses.on_misses(misses, steady_time(), time.time(), failover)
-        is_suspect = self.pauses.is_suspect(steady_time())
-        # The check that finds a pause must report it without waiting for cpg.
-        was_counting_tokens = self.pauses.is_counting_tokens
-        if is_suspect:
-            await self._doubt_ring()
-            token_count = await self._read_counter(_TOKEN_COUNT_KEY)
-            self.pauses.on_ring(ring_id, token_count, steady_time())
-            is_suspect = not await self._wait_until_trusted()
-        if is_suspect and was_counting_tokens:
-            await self._wake_token()
-        else:
-            await self._wakeup.reset()
-
+        is_suspect = await self._check_pauses(ring_id, values.get(_NEWEST_MISS_KEY), failover)
         has_token = await self._has_token(values.get(_TOKEN_AGE_KEY), failover)
         self.has_lost_token = has_token is False
         if is_suspect or not has_token:
@@ -167,6 +150,28 @@ class RingCheck:
         self._has_left_ring = False
         await self._probe.reset()
         return True
+
+    async def _check_pauses(
+        self, ring_id: RingId, newest_miss: Value | None, failover: FailoverTimes
+    ) -> bool:
+        """Return whether the other nodes may have left the ring while corosync was paused."""
+        misses = []
+        if newest_miss not in (None, self.pauses.newest_miss):
+            misses = scheduling_misses(await self._read_statistics(SCHEDULING_MISS_KEYS))
+        self.pauses.on_misses(misses, steady_time(), time.time(), failover)
+        is_suspect = self.pauses.is_suspect(steady_time())
+        # The check that finds a pause must report it without waiting for cpg.
+        was_counting_tokens = self.pauses.is_counting_tokens
+        if is_suspect:
+            await self._doubt_ring()
+            token_count = await self._read_counter(_TOKEN_COUNT_KEY)
+            self.pauses.on_ring(ring_id, token_count, steady_time())
+            is_suspect = not await self._wait_until_trusted()
+        if is_suspect and was_counting_tokens:
+            await self._wake_token()
+        else:
+            await self._wakeup.reset()
+        return is_suspect
 
     async def _wake_token(self) -> None:
         """Give the ring a message to send. An idle ring holds its token for about a fifth of the timeout."""
