@@ -2,7 +2,7 @@
 
 There are three signs:
 
-- The token hasn't arrived for longer than the token timeout.
+- The token hasn't arrived for longer than the token timeout (see `token_age`).
 - corosync has just been paused (see `pauses`).
 - The next ring is forming. In totem's recovery state, it passes its token several times before corosync
   announces it, which takes seconds on a busy machine or a slow network.
@@ -25,7 +25,6 @@ Sources: corosync's exec/main.c, exec/stats.c and exec/totemsrp.c.
 
 from __future__ import annotations
 
-import math
 import time
 from collections.abc import Mapping, Sequence
 from typing import Final
@@ -38,16 +37,11 @@ from .._config.failover_times import FailoverTimes
 from ..links import SCHEDULING_MISS_KEYS, scheduling_misses
 from ..services import Services
 from .pauses import PauseDetector
+from .token_age import OverdueToken, Token, is_overdue, is_uptime
 from .token_probe import TokenProbe
 
 _TOKEN_AGE_KEY: Final = "stats.srp.time_since_token_last_received"
 """The time since the token last arrived, in milliseconds. corosync updates it every 1.5 seconds."""
-_TOKEN_AGE_LAG: Final = 1.8
-"""How long corosync may take to update the token age once the token is circulating again, in seconds. The
-time is counted from the last poll that still showed the old ring."""
-_TOKEN_AGE_MODULUS: Final = 1 << 32
-"""After 49.7 days of uptime, corosync 3.1.8 and earlier report a token age that is too large by a multiple of
-this value."""
 _RING_COUNT_KEY: Final = "stats.srp.operational_entered"
 """The statistic that counts how many rings have formed. Unlike the token age, it doesn't lag: corosync
 updates it as soon as a ring forms."""
@@ -61,7 +55,11 @@ _NEWEST_MISS_KEY: Final = "stats.schedmiss.0.timestamp"
 
 
 class RingCheck:
-    """Tracks the health of one corosync process's ring."""
+    """Tracks the health of one corosync process's ring.
+
+    `has_lost_token` and `is_informed` are state, not results of `is_intact`. A query still relies on them if
+    it skips the check, or if corosync defers one of the check's requests.
+    """
 
     def __init__(self, services: Services) -> None:
         self.pauses = PauseDetector()
@@ -72,11 +70,7 @@ class RingCheck:
         self._services = services
         self._has_statistics = True
         """False if the daemon is too old to have the stats map."""
-        self._ring_count: int | None = None
-        """The value of `_RING_COUNT_KEY` at the last poll. Only set while the token appears to be lost."""
-        self._ring_count_polled_at = -math.inf
-        self._token_seen_after = -math.inf
-        """A lower bound on the time when corosync last received the token."""
+        self._overdue = OverdueToken()
         self._ring_id: RingId | None = None
         """The ring of the last check that could read the statistics."""
         self._recoveries = 0
@@ -105,13 +99,15 @@ class RingCheck:
         self.is_informed = bool(values)
         await self._track_recoveries(ring_id, values)
         is_suspect = await self._check_pauses(ring_id, values.get(_NEWEST_MISS_KEY), failover)
-        has_token = await self._has_token(values.get(_TOKEN_AGE_KEY), failover)
-        self.has_lost_token = has_token is False
-        if is_suspect or not has_token:
+        token = await self._check_token(values.get(_TOKEN_AGE_KEY), failover)
+        self.has_lost_token = token is Token.LOST
+        if is_suspect or token is not Token.CIRCULATING:
             return False
         if self._needs_probe and self.is_informed:
             return await self._passes_probe()
         return True
+
+    # --- Recoveries and the probe ---
 
     async def _track_recoveries(self, ring_id: RingId, values: Mapping[str, Value]) -> None:
         """Doubt the ring if totem may have started to form the next one."""
@@ -150,6 +146,8 @@ class RingCheck:
         self._has_left_ring = False
         await self._probe.reset()
         return True
+
+    # --- Pauses ---
 
     async def _check_pauses(
         self, ring_id: RingId, newest_miss: Value | None, failover: FailoverTimes
@@ -192,28 +190,26 @@ class RingCheck:
             await sleep_for_daemon(trusted_from - steady_time())
         return True
 
-    async def _has_token(self, age: Value | None, failover: FailoverTimes) -> bool | None:
-        """Return True, unless the token age shows that the token is lost (False) or may be lost (None)."""
-        if not isinstance(age, int) or age % _TOKEN_AGE_MODULUS <= failover.token * 1000:
-            self._ring_count = None
-            return True
+    # --- The token's age ---
+
+    async def _check_token(self, age: Value | None, failover: FailoverTimes) -> Token:
+        """Return the token's state. Without an age, we have to assume that the token is circulating."""
+        if not isinstance(age, int) or not is_overdue(age, failover):
+            self._overdue.stop_counting()
+            return Token.CIRCULATING
         ring_count = await self._read_counter(_RING_COUNT_KEY)
-        if ring_count == 0 and age / 1000 > time.monotonic() - 2 * _TOKEN_AGE_LAG:
+        if ring_count == 0 and is_uptime(age, time.monotonic()):
             # Someone has cleared the statistics, and corosync has computed the age before the next token
-            # arrived. The result is the machine's uptime. Any token that it has counted since is recent.
-            self._ring_count = None
+            # arrived. Any token that it has counted since is recent.
+            self._overdue.stop_counting()
             if await self._read_counter(_TOKEN_COUNT_KEY):
-                return True
-            return None
-        # corosync may not have updated the token age yet. If a new ring has formed since our last poll, we
-        # know that the token is circulating again.
+                return Token.CIRCULATING
+            return Token.UNKNOWN
         now = steady_time()
-        if self._ring_count is not None and ring_count is not None and ring_count > self._ring_count:
-            self._token_seen_after = self._ring_count_polled_at
-        self._ring_count = ring_count
-        self._ring_count_polled_at = now
-        seen_after = max(self._token_seen_after, self.pauses.token_seen_after)
-        return now - seen_after <= max(failover.token, _TOKEN_AGE_LAG)
+        self._overdue.on_ring_count(ring_count, now)
+        return self._overdue.state(now, failover, seen_after=self.pauses.token_seen_after)
+
+    # --- Statistics ---
 
     async def _read_counter(self, key: str) -> int | None:
         """Return an integer from the stats map, or None if it is unavailable."""
