@@ -6,13 +6,14 @@ import pytest
 
 from votequorum_ipc.node._config.failover_times import FailoverTimes
 from votequorum_ipc.node._watching.liveness import GRACE_PERIOD, Liveness
+from votequorum_ipc.node._watching.timeouts import Timeouts
 
 
 @pytest.fixture
 def liveness():
     """The default timeouts, after a response at time 0. The token timeout is 3 s."""
-    liveness = Liveness(timeout=1.5, decision_timeout=1.0, suspended=0)
-    liveness.failover = FailoverTimes.of({})
+    liveness = Liveness(Timeouts(response=1.5, decision=1.0), suspended=0)
+    liveness.timeouts.failover = FailoverTimes.of({})
     liveness.on_query(0)
     liveness.on_response(0, suspended=0)
     liveness.on_result(0, confirmed_at=0)
@@ -73,7 +74,7 @@ def test_long_grace_period_does_not_use_up_timeout(liveness):
 
 def test_watcher_retries_hung_handshake():
     """Without a timeout, nothing else would notice that a hung daemon has resumed."""
-    liveness = Liveness(timeout=math.inf, decision_timeout=math.inf, suspended=0)
+    liveness = Liveness(Timeouts(response=math.inf, decision=math.inf), suspended=0)
     delays = [liveness.on_cancel(now, is_silent=True) for now in (0, 0.5, 1.1)]
     assert delays == pytest.approx([GRACE_PERIOD, 0, 0.2])
 
@@ -134,16 +135,15 @@ def test_cached_status_expires_during_system_suspend(liveness):
     assert not liveness.is_recent(0, suspended=3)
 
 
-def test_timeouts_scale_down_with_totem_timeouts(liveness):
-    liveness.failover = FailoverTimes(token=0.5, consensus=0.7, device=0, decision=0)
-    assert (liveness.timeout, liveness.decision_timeout, liveness.poll_interval) == pytest.approx(
-        (0.6, 0.4, 0.3)
-    )
+def test_timeouts_scale_down_with_totem_timeouts():
+    timeouts = Timeouts(response=1.5, decision=1.0)
+    timeouts.failover = FailoverTimes(token=0.5, consensus=0.7, device=0, decision=0)
+    assert (timeouts.response, timeouts.decision, timeouts.poll_interval) == pytest.approx((0.6, 0.4, 0.3))
 
 
 def test_progress_restarts_the_timeout():
     """A task cancels every query, so the grace period grows. A hang must still get the whole timeout."""
-    liveness = Liveness(1.5, 1.0, 0)
+    liveness = Liveness(Timeouts(response=1.5, decision=1.0), suspended=0)
     for call in range(30):
         now = call * 0.25
         liveness.on_progress(now)
@@ -151,9 +151,9 @@ def test_progress_restarts_the_timeout():
 
 
 def test_own_timeout_is_never_reduced():
-    liveness = Liveness(timeout=6, decision_timeout=2, suspended=0)
-    liveness.failover = FailoverTimes(token=0.5, consensus=0.7, device=0, decision=0)
-    assert (liveness.timeout, liveness.decision_timeout, liveness.max_age) == (6, 2, 6)
+    timeouts = Timeouts(response=6, decision=2)
+    timeouts.failover = FailoverTimes(token=0.5, consensus=0.7, device=0, decision=0)
+    assert (timeouts.response, timeouts.decision, timeouts.max_age) == (6, 2, 6)
 
 
 def test_result_ages_from_its_confirmation(liveness):
@@ -183,7 +183,7 @@ def test_suspend_after_hang_may_be_recent(liveness):
 def test_disconnect_forgets_hang(liveness):
     liveness.on_timeout(2.5)
     liveness.on_disconnect(retry_at=4)
-    assert (liveness.has_timed_out, liveness.failover, liveness.next_query) == (False, None, 4)
+    assert (liveness.has_timed_out, liveness.timeouts.failover, liveness.next_query) == (False, None, 4)
 
 
 def test_next_decision_gets_full_timeout(liveness):
@@ -221,7 +221,7 @@ def test_excused_time_extends_timeout(liveness):
 def test_handshake_forgives_earlier_silence(liveness):
     liveness.on_query(1)
     liveness.on_handshake(began_at=2)
-    assert liveness.on_query(2.2) == 2 + liveness.timeout
+    assert liveness.on_query(2.2) == 2 + liveness.timeouts.response
 
 
 def test_reconnecting_keeps_deadline(liveness):
@@ -252,7 +252,7 @@ def test_late_response_ends_hang(liveness):
 
 def test_much_later_retry_gets_own_timeout(liveness):
     liveness.on_pending(1)
-    assert liveness.on_query(60) == 60 + liveness.timeout
+    assert liveness.on_query(60) == 60 + liveness.timeouts.response
 
 
 def test_handshake_silence_ends_at_cancellation(liveness):
@@ -266,7 +266,7 @@ def test_overdue_handshake_outlasts_cancellation(liveness):
     """Otherwise, a caller with a short timeout would never learn that corosync hangs."""
     liveness.on_loss()
     liveness.on_connect(10)
-    assert liveness.on_cancel(12, is_silent=True) > liveness.timeout
+    assert liveness.on_cancel(12, is_silent=True) > liveness.timeouts.response
 
 
 def test_pending_decision_is_polled_quickly_at_first(liveness):

@@ -8,8 +8,8 @@ import trio.testing
 
 from tests.node.support import TOKEN_AGE
 from votequorum_ipc.node._following.ring_check import RingCheck
-from votequorum_ipc.node._watching.liveness import DEFAULT_TIMEOUT
 from votequorum_ipc.node._watching.poller import Poller
+from votequorum_ipc.node._watching.timeouts import DEFAULT_TIMEOUT
 from votequorum_ipc.node.services import Services
 
 

@@ -61,7 +61,7 @@ from votequorum_ipc import (
 )
 from votequorum_ipc.ipc import Connection, exchange
 from votequorum_ipc.node import follow, services, watch
-from votequorum_ipc.node._watching import liveness, poller
+from votequorum_ipc.node._watching import poller, timeouts
 from votequorum_ipc.node.follow import Follower
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster
 
@@ -666,7 +666,7 @@ async def test_nothing_is_yielded_without_a_change(
         return await read(follower, *args)
 
     monkeypatch.setattr(Follower, "poll", counted)
-    monkeypatch.setattr(liveness, "POLL_INTERVAL", 0.05)
+    monkeypatch.setattr(timeouts, "POLL_INTERVAL", 0.05)
     async with (
         simulated_cluster(3) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,

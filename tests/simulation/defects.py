@@ -15,8 +15,8 @@ from unittest import mock
 import trio
 
 from votequorum_ipc.errors import CsError, Library
-from votequorum_ipc.node._watching.liveness import Liveness
 from votequorum_ipc.node._watching.poller import Poller
+from votequorum_ipc.node._watching.timeouts import Timeouts
 from votequorum_ipc.node.follow import Follower
 from votequorum_ipc.node.watch import QuorumWatcher
 from votequorum_ipc.qdevice import device, run, withdrawal
@@ -107,7 +107,7 @@ def _changes_lost_on_cancel() -> contextlib.AbstractContextManager[Any]:
 
 def _no_timeout() -> contextlib.AbstractContextManager[Any]:
     """The watcher waits forever for a daemon that doesn't respond."""
-    return mock.patch.object(Liveness, "timeout", math.inf)
+    return mock.patch.object(Timeouts, "response", math.inf)
 
 
 def _missing_provider_ignored() -> contextlib.AbstractContextManager[Any]:

@@ -32,11 +32,12 @@ from ..ipc.connecting import PLAIN_WITH
 from ..types import Change, ClusterStatus, QuorumState, QuorumType, QuorumView, RingId
 from ._config.failover_times import FailoverTimes
 from ._watching.calling_task import calling_task, cancellation_check, records_caller
-from ._watching.liveness import DECISION_SHARE, GRACE_PERIOD
-from ._watching.liveness import DEFAULT_TIMEOUT as DEFAULT_TIMEOUT
+from ._watching.liveness import GRACE_PERIOD
 from ._watching.next_view import Handover, Origin
 from ._watching.poller import Poller
 from ._watching.shared_query import SharedQuery
+from ._watching.timeouts import DECISION_SHARE
+from ._watching.timeouts import DEFAULT_TIMEOUT as DEFAULT_TIMEOUT
 from .explain import why_not_quorate, why_undecided
 from .services import Services
 

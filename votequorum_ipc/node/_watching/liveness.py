@@ -6,8 +6,10 @@ cancelled call loses nothing, and a series of short calls meets the same deadlin
 | state | entered by | next query | UNKNOWN is reported |
 |---|---|---|---|
 | idle | `on_result`, `on_timeout` | after the polling interval | |
-| querying | `on_query` | immediately, if the call was cancelled | `timeout` after the query began |
-| retrying | `on_pending`, `on_busy` | after a short delay | `decision_timeout` or `timeout` later |
+| querying | `on_query` | immediately, if the call was cancelled | `response` after the query began |
+| retrying | `on_pending`, `on_busy` | after a short delay | `decision` or `response` later |
+
+`response` and `decision` are properties of `Timeouts`.
 
 A query takes several round trips, and its responses must describe one instant, so it can't be spread over
 calls that may be minutes apart. If a call is cancelled while a query is due, the query therefore gets a short
@@ -34,16 +36,7 @@ import math
 from dataclasses import dataclass
 from typing import Final
 
-from .._config.failover_times import FailoverTimes
-
-DEFAULT_TIMEOUT: Final = 1.5
-"""The default timeout for one query, in seconds."""
-
-DECISION_SHARE: Final = 2 / 3
-"""The fraction of its timeout that a query may spend waiting for a pending quorum decision."""
-
-POLL_INTERVAL: Final = 1.0
-"""The maximum interval between queries while a task is iterating over the watcher, in seconds."""
+from .timeouts import POLL_INTERVAL, Timeouts
 
 GRACE_PERIOD: Final = 0.05
 """How long a query may delay the cancellation of its call, in seconds. A query normally takes about 1 ms."""
@@ -53,9 +46,6 @@ _HANDSHAKE_GRACE_PERIOD: Final = 0.2
 
 _PENDING_POLL_INTERVAL: Final = 0.1
 """The polling interval while we wait for a quorum decision. No notification announces the token's return."""
-
-_MAX_AGE_IN_POLLS: Final = 2.5
-"""The maximum age of a recent result, in polling intervals. By default, detecting a hang takes as long."""
 
 _MIN_ATTEMPTS: Final = 3
 """How many queries in a row must have unusable responses before we give up. In a slow event loop, or with
@@ -83,21 +73,16 @@ class Liveness:
     """The deadlines of one watcher. All times are in seconds, on the clock of `steady_time`.
 
     Args:
-        timeout: How long corosync may take to respond.
-        decision_timeout: How long a quorum decision may be pending before we report that.
+        timeouts: The durations from which the deadlines are computed.
         suspended: The total time that the machine has spent suspended so far.
     """
 
-    def __init__(self, timeout: float, decision_timeout: float, suspended: float) -> None:
-        self.failover: FailoverTimes | None = None
-        """corosync's timeouts, or None while the watcher is not connected."""
+    def __init__(self, timeouts: Timeouts, suspended: float) -> None:
+        self.timeouts = timeouts
         self.next_query = -math.inf
         """When the next query is due, unless a notification arrives first."""
         self.is_retrying = False
         """Whether the last query produced nothing to report."""
-        self.has_default_timeout = timeout == DEFAULT_TIMEOUT
-        self._timeout = timeout
-        self._decision_timeout = decision_timeout
         self._queried_at: float | None = None
         """When the unanswered query began, or None if there is none."""
         self._pending_since = math.inf
@@ -115,31 +100,6 @@ class Liveness:
         """The total time that the machine had spent suspended, as of the last response."""
 
     @property
-    def timeout(self) -> float:
-        """How long corosync may take to respond.
-
-        The default is capped at half the time that it takes the other nodes to declare this node dead. A
-        timeout other than `DEFAULT_TIMEOUT` is never reduced.
-        """
-        if not self.has_default_timeout or self.failover is None:
-            return self._timeout
-        return min(DEFAULT_TIMEOUT, self.failover.lost / 2)
-
-    @property
-    def decision_timeout(self) -> float:
-        """How long a quorum decision may be pending before we report that."""
-        if not self.has_default_timeout or self.failover is None:
-            return self._decision_timeout
-        return self.timeout * DECISION_SHARE
-
-    @property
-    def poll_interval(self) -> float:
-        """The time between queries. It is short enough to detect a hang before the other nodes do."""
-        if self.failover is None:
-            return POLL_INTERVAL
-        return min(POLL_INTERVAL, self.failover.lost / 4)
-
-    @property
     def is_querying(self) -> bool:
         """Whether a query has begun, and has neither completed nor timed out."""
         return self._queried_at is not None
@@ -154,20 +114,10 @@ class Liveness:
         """Whether a query has timed out, and corosync has yet to respond to its requests."""
         return self._hang is not None and not self._hang.has_ended
 
-    @property
-    def recent_age(self) -> float:
-        """How old a result may be, and still be reported without another query."""
-        return _MAX_AGE_IN_POLLS * self.poll_interval
-
-    @property
-    def max_age(self) -> float:
-        """How old corosync's confirmation may be when a query ends."""
-        return max(self.recent_age, self.timeout)
-
     def is_recent(self, now: float, suspended: float) -> bool:
         """Return whether the last result is recent enough to be reported without another query."""
         age = now - self._confirmed_at + suspended - self._suspended
-        return age <= self.recent_age
+        return age <= self.timeouts.recent_age
 
     # --- Querying ---
 
@@ -178,9 +128,9 @@ class Liveness:
             self._queried_at = now
             self._grace_until = now + self._grace_period
             first_try = min(self._pending_since, self._busy.since if self._busy else now)
-            if self.is_retrying and now < first_try + self.decision_timeout:
+            if self.is_retrying and now < first_try + self.timeouts.decision:
                 self._queried_at = first_try  # Retries share one timeout.
-        return self._queried_at + self.timeout
+        return self._queried_at + self.timeouts.response
 
     def on_connect(self, now: float) -> float:
         """Like `on_query`, for a query that has to connect first. Return the silence that counts so far.
@@ -189,9 +139,9 @@ class Liveness:
         therefore doesn't count against the timeout.
         """
         remaining = max(self.on_query(now) - now, GRACE_PERIOD)
-        if remaining + now - self._cancelled_at >= self.timeout:
+        if remaining + now - self._cancelled_at >= self.timeouts.response:
             return 0
-        return self.timeout - remaining - (now - self._cancelled_at)
+        return self.timeouts.response - remaining - (now - self._cancelled_at)
 
     def on_handshake(self, began_at: float) -> None:
         """Record that corosync has accepted a connection. Any silence before this attempt is forgiven."""
@@ -216,7 +166,7 @@ class Liveness:
         self._queried_at = now
         if now >= self._grace_until:
             self._queried_at = None
-            self._grace_period = min(2 * self._grace_period, self.timeout)
+            self._grace_period = min(2 * self._grace_period, self.timeouts.response)
 
     def on_cancel(self, now: float, *, is_silent: bool) -> float:
         """Return how long the query that is due may delay the cancellation of a call.
@@ -229,18 +179,19 @@ class Liveness:
         if not is_silent:
             self.on_progress(now)
         deadline = self.on_query(now)
-        if now >= deadline and self.failover is None:
+        is_connecting = self.timeouts.failover is None
+        if now >= deadline and is_connecting:
             # Let the handshake report its timeout. `on_connect` extends that timeout by the time that a slow
             # event loop needs to start the handshake, so no shorter grace period is certain to outlast it.
-            return self.timeout + GRACE_PERIOD
+            return self.timeouts.response + GRACE_PERIOD
         if now >= deadline:
             return 2 * self._grace_period  # The query only has to report the timeout.
-        if self.failover is None and now >= self._grace_until + self.poll_interval:
+        if is_connecting and now >= self._grace_until + self.timeouts.poll_interval:
             # A cancelled handshake is closed, so only a new one can show that corosync responds again.
             self._grace_until = now + _HANDSHAKE_GRACE_PERIOD
         if self.has_timed_out and is_silent:
             return 0
-        if self._grace_period >= self.timeout:
+        if self._grace_period >= self.timeouts.response:
             return deadline - now + GRACE_PERIOD  # Let the query report its timeout.
         return max(self._grace_until - now, 0)
 
@@ -261,14 +212,14 @@ class Liveness:
         if self._hang is not None and knows_pauses:
             if absence < POLL_INTERVAL:
                 # A program that keeps calling gets its response before the next query times out.
-                resumed_at = min(now, self._hang.until + self.timeout + self.poll_interval)
+                resumed_at = min(now, self._hang.until + self.timeouts.response + self.timeouts.poll_interval)
             absence += self._hang.until - self._hang.since
         elif self._hang is not None:
             absence += now - self._responded_at
         self._hang = None
         self._responded_at = now
         self._suspended = suspended
-        if self.failover is None or absence <= self.failover.token:
+        if self.timeouts.failover is None or absence <= self.timeouts.failover.token:
             return None
         return resumed_at
 
@@ -277,25 +228,25 @@ class Liveness:
     def on_result(self, now: float, confirmed_at: float) -> None:
         """Record that the query has produced a status to report."""
         self._confirmed_at = confirmed_at
-        self._become_idle(now + self.poll_interval)
+        self._become_idle(now + self.timeouts.poll_interval)
 
     def on_pending(self, now: float, limit: float = math.inf) -> bool:
         """Record that a quorum decision is pending, and return whether it is time to report that.
 
         Args:
             now: The current time.
-            limit: Wait no longer than this for the decision, even if `decision_timeout` is longer.
+            limit: Wait no longer than this for the decision, even if `timeouts.decision` is longer.
         """
         self._pending_since = min(self._pending_since, self._end_query(now))
         self._busy = None
-        deadline = self._pending_since + min(self.decision_timeout, limit)
+        deadline = self._pending_since + min(self.timeouts.decision, limit)
         self.is_retrying = now < deadline
         if self.is_retrying:
             self.next_query = min(now + _PENDING_POLL_INTERVAL, deadline)
         else:
             # Keep polling quickly while the decision is still likely to arrive soon.
             is_late = now >= self._pending_since + POLL_INTERVAL
-            self.next_query = now + (self.poll_interval / 2 if is_late else _PENDING_POLL_INTERVAL)
+            self.next_query = now + (self.timeouts.poll_interval / 2 if is_late else _PENDING_POLL_INTERVAL)
         return not self.is_retrying
 
     def on_busy(self, now: float, delay: float, *, is_rejected: bool = True) -> bool:
@@ -304,7 +255,7 @@ class Liveness:
         if self._busy is None:
             self._busy = _Busy(queried_at)
         self._busy.attempts += 1
-        deadline = self._busy.since + self.timeout
+        deadline = self._busy.since + self.timeouts.response
         self.is_retrying = True
         self.next_query = min(now + delay, deadline)
         return now >= deadline and (is_rejected or self._busy.attempts >= _MIN_ATTEMPTS)
@@ -319,15 +270,15 @@ class Liveness:
 
     def on_loss(self) -> None:
         """Record that the connection is gone. The query keeps its deadline while it reconnects."""
-        self.failover = None
+        self.timeouts.failover = None
         # Only a handshake can tell a crash from a hang, so the next cancelled call must wait for one.
         self._grace_until = -math.inf
         # Reconnecting takes many round trips, and the caller keeps its last view until then.
-        self._grace_period = max(self._grace_period, min(_HANDSHAKE_GRACE_PERIOD, self.timeout))
+        self._grace_period = max(self._grace_period, min(_HANDSHAKE_GRACE_PERIOD, self.timeouts.response))
 
     def on_disconnect(self, retry_at: float) -> None:
         """Record that the query has failed, and that the watcher is not connected."""
-        self.failover = None
+        self.timeouts.failover = None
         self._hang = None
         self._become_idle(retry_at)
 

@@ -20,6 +20,7 @@ from .._following.pending_decision import PendingDecision
 from ..follow import TOO_LATE, Follower
 from ..services import Reconnecting, Services
 from .liveness import Liveness
+from .timeouts import Timeouts
 
 
 class Poller:
@@ -40,7 +41,8 @@ class Poller:
         self.pending = PendingDecision()
         self._services = services
         self._record = record
-        self._liveness = Liveness(timeout, decision_timeout, suspended())
+        self._timeouts = Timeouts(timeout, decision_timeout)
+        self._liveness = Liveness(self._timeouts, suspended())
         self._follower = Reconnecting(
             services.backoff, self._connect, Follower.aclose, limits=(), lost=self._record_loss
         )
@@ -105,19 +107,19 @@ class Poller:
 
     def is_recent(self, queried_at: float) -> bool:
         """Return whether a query that started at this `boottime` is recent. Any thread may call this."""
-        return not self.is_retrying and boottime() - queried_at <= self._liveness.recent_age
+        return not self.is_retrying and boottime() - queried_at <= self._timeouts.recent_age
 
     def is_hung(self) -> bool:
         """Return whether the last query has timed out, and there is no sign of a recovery."""
         if self._follower.current is not None:
             return self._liveness.is_hung and self._is_silent()
-        is_recent = boottime() - self.queried_at <= self._liveness.timeout + self._liveness.poll_interval
+        is_recent = boottime() - self.queried_at <= self._timeouts.response + self._timeouts.poll_interval
         return isinstance(self._connection_error, Timeout) and is_recent
 
     def resume_handshake(self) -> None:
         """If the last handshake timed out, let one cancelled call confirm that corosync is still silent."""
         if isinstance(self._connection_error, Timeout):
-            self._liveness.on_query(steady_time() - self._liveness.timeout)
+            self._liveness.on_query(steady_time() - self._timeouts.response)
 
     def on_cancel(self) -> float:
         """Return how long the query that is due may delay the cancellation of a call, in seconds."""
@@ -161,7 +163,7 @@ class Poller:
         """
         self.queried_at = boottime()
         liveness = self._liveness
-        timeout = liveness.timeout
+        timeout = self._timeouts.response
         if self._follower.current is None:
             if not self._is_silent():
                 liveness.on_progress(steady_time())
@@ -247,7 +249,7 @@ class Poller:
     async def _read_status(self, follower: Follower) -> ClusterStatus | None:
         """Return the status, or None if the daemon is busy or its responses are inconsistent."""
         self.queried_at = boottime()  # Connecting may have taken long.
-        self._liveness.failover = follower.failover
+        self._timeouts.failover = follower.failover
         try:
             status = await self._poll(follower)
             resumed_at = self._liveness.on_response(
@@ -258,14 +260,14 @@ class Poller:
                 status = await self._poll(follower)
         except TryAgain:
             return None
-        self._liveness.failover = follower.failover
+        self._timeouts.failover = follower.failover
         return status
 
     async def _poll(self, follower: Follower) -> ClusterStatus:
         if not self._connected:
             # Changes are relative to the first status that we report, not to one that we have discarded.
             follower.reset_baseline()
-        return await follower.poll(self._liveness.decision_timeout, self._liveness.max_age)
+        return await follower.poll(self._timeouts.decision, self._timeouts.max_age)
 
     async def _judge(
         self, status: ClusterStatus | None, relied_on: RingId | None
@@ -278,7 +280,7 @@ class Poller:
         if status is None:
             is_rejected = not (follower.inconsistent or follower.is_late)
             if self._liveness.on_busy(now, follower.retry_delay, is_rejected=is_rejected):
-                return await self._time_out(self._liveness.timeout)
+                return await self._time_out(self._timeouts.response)
             return None
         if not status.being_decided:
             self._liveness.on_result(now, follower.confirmed_at)
@@ -288,7 +290,7 @@ class Poller:
         if relied_on is not None and check.pauses.is_suspect(now):
             limit = 0
         # A program that sets its own timeout has chosen how long to wait for a failover.
-        if relied_on == status.ring_id and check.has_lost_token and self._liveness.has_default_timeout:
+        if relied_on == status.ring_id and check.has_lost_token and self._timeouts.is_default:
             limit = 0
         must_report = self._liveness.on_pending(now, limit)
         if follower.is_superseded:
