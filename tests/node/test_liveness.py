@@ -15,7 +15,7 @@ def liveness():
     liveness = Liveness(Timeouts(response=1.5, decision=1.0), suspended=0)
     liveness.timeouts.failover = FailoverTimes.of({})
     liveness.on_query(0)
-    liveness.on_response(0, suspended=0)
+    liveness.absence.on_response(0, suspended=0)
     liveness.on_result(0, confirmed_at=0)
     return liveness
 
@@ -111,7 +111,7 @@ def test_long_hang_or_system_suspend_is_detected(liveness, timed_out, now, suspe
     """The node counts as absent if the gap is longer than the token timeout."""
     if timed_out:
         liveness.on_timeout(2.5)
-    assert (liveness.on_response(now, suspended) is not None) == absent
+    assert (liveness.absence.on_response(now, suspended) is not None) == absent
 
 
 @pytest.mark.parametrize(("timeouts", "resumed_at"), [(1, None), (2, None), (3, 8)])
@@ -119,14 +119,14 @@ def test_idle_time_is_not_part_of_a_hang(liveness, timeouts, resumed_at):
     """corosync records its pauses, so only the silence that the watcher has observed counts."""
     for number in range(timeouts):
         liveness.on_timeout(liveness.on_query(1 + 1.5 * number))
-    assert liveness.on_response(100, suspended=0, knows_pauses=True) == resumed_at
+    assert liveness.absence.on_response(100, suspended=0, knows_pauses=True) == resumed_at
 
 
 def test_separate_hangs_do_not_add_up(liveness):
     for now in (1, 50):
         liveness.on_progress(now)
         liveness.on_timeout(liveness.on_query(now))
-    assert liveness.on_response(52, suspended=0, knows_pauses=True) is None
+    assert liveness.absence.on_response(52, suspended=0, knows_pauses=True) is None
 
 
 def test_cached_status_expires_during_system_suspend(liveness):
@@ -164,26 +164,27 @@ def test_result_ages_from_its_confirmation(liveness):
 
 def test_absence_is_reported_once(liveness):
     liveness.on_timeout(2.5)
-    assert liveness.on_response(10, suspended=60) == 10
-    assert liveness.on_response(20, suspended=60) is None
+    assert liveness.absence.on_response(10, suspended=60) == 10
+    assert liveness.absence.on_response(20, suspended=60) is None
 
 
 @pytest.mark.parametrize("knows_pauses", [False, True])
 def test_hang_and_suspend_add_up(liveness, knows_pauses):
     """Neither exceeds the token timeout alone."""
     liveness.on_timeout(liveness.on_query(0))
-    assert liveness.on_response(2, suspended=2, knows_pauses=knows_pauses) == 2
+    assert liveness.absence.on_response(2, suspended=2, knows_pauses=knows_pauses) == 2
 
 
 def test_suspend_after_hang_may_be_recent(liveness):
     liveness.on_timeout(liveness.on_query(0))
-    assert liveness.on_response(100, suspended=60, knows_pauses=True) == 100
+    assert liveness.absence.on_response(100, suspended=60, knows_pauses=True) == 100
 
 
 def test_disconnect_forgets_hang(liveness):
     liveness.on_timeout(2.5)
     liveness.on_disconnect(retry_at=4)
-    assert (liveness.has_timed_out, liveness.timeouts.failover, liveness.next_query) == (False, None, 4)
+    assert not liveness.absence.has_timed_out
+    assert (liveness.timeouts.failover, liveness.next_query) == (None, 4)
 
 
 def test_next_decision_gets_full_timeout(liveness):
@@ -231,22 +232,22 @@ def test_reconnecting_keeps_deadline(liveness):
 
 
 def test_earlier_suspend_does_not_age_result(liveness):
-    liveness.on_response(1, suspended=60)
+    liveness.absence.on_response(1, suspended=60)
     liveness.on_result(1, confirmed_at=1)
     assert liveness.is_recent(2, suspended=60)
 
 
 def test_absence_counts_from_last_response(liveness):
-    liveness.on_response(100, suspended=0)
+    liveness.absence.on_response(100, suspended=0)
     liveness.on_timeout(102)
-    assert liveness.on_response(102.5, suspended=0) is None
+    assert liveness.absence.on_response(102.5, suspended=0) is None
 
 
 def test_late_response_ends_hang(liveness):
     liveness.on_timeout(2.5)
-    assert liveness.is_hung
+    assert liveness.absence.is_hung
     liveness.on_progress(3)
-    assert not liveness.is_hung
+    assert not liveness.absence.is_hung
     assert liveness.on_cancel(3, is_silent=False) > 0
 
 

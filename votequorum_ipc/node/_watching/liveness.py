@@ -36,6 +36,7 @@ import math
 from dataclasses import dataclass
 from typing import Final
 
+from .absence import Absence
 from .timeouts import POLL_INTERVAL, Timeouts
 
 GRACE_PERIOD: Final = 0.05
@@ -60,15 +61,6 @@ class _Busy:
     attempts: int = 0
 
 
-@dataclass(slots=True)
-class _Hang:
-    """A series of queries that have timed out. corosync is known to have been silent in this period."""
-
-    since: float
-    until: float
-    has_ended: bool = False
-
-
 class Liveness:
     """The deadlines of one watcher. All times are in seconds, on the clock of `steady_time`.
 
@@ -79,6 +71,7 @@ class Liveness:
 
     def __init__(self, timeouts: Timeouts, suspended: float) -> None:
         self.timeouts = timeouts
+        self.absence = Absence(timeouts, suspended)
         self.next_query = -math.inf
         """When the next query is due, unless a notification arrives first."""
         self.is_retrying = False
@@ -92,31 +85,17 @@ class Liveness:
         self._grace_until = -math.inf
         self._cancelled_at = -math.inf
         """The time of the last `on_cancel`."""
-        self._hang: _Hang | None = None
-        self._responded_at = math.inf
         self._confirmed_at = -math.inf
         """When corosync confirmed the last result."""
-        self._suspended = suspended
-        """The total time that the machine had spent suspended, as of the last response."""
 
     @property
     def is_querying(self) -> bool:
         """Whether a query has begun, and has neither completed nor timed out."""
         return self._queried_at is not None
 
-    @property
-    def has_timed_out(self) -> bool:
-        """Whether a query has timed out since the last response."""
-        return self._hang is not None
-
-    @property
-    def is_hung(self) -> bool:
-        """Whether a query has timed out, and corosync has yet to respond to its requests."""
-        return self._hang is not None and not self._hang.has_ended
-
     def is_recent(self, now: float, suspended: float) -> bool:
         """Return whether the last result is recent enough to be reported without another query."""
-        age = now - self._confirmed_at + suspended - self._suspended
+        age = now - self._confirmed_at + suspended - self.absence.suspended
         return age <= self.timeouts.recent_age
 
     # --- Querying ---
@@ -159,8 +138,7 @@ class Liveness:
         corosync is not hung, so the time between calls must not count against the timeout. If corosync was
         too slow for the grace period, the next attempt gets a longer one.
         """
-        if self._hang is not None:
-            self._hang.has_ended = True
+        self.absence.on_progress()
         if self._queried_at is None:
             return
         self._queried_at = now
@@ -189,39 +167,11 @@ class Liveness:
         if is_connecting and now >= self._grace_until + self.timeouts.poll_interval:
             # A cancelled handshake is closed, so only a new one can show that corosync responds again.
             self._grace_until = now + _HANDSHAKE_GRACE_PERIOD
-        if self.has_timed_out and is_silent:
+        if self.absence.has_timed_out and is_silent:
             return 0
         if self._grace_period >= self.timeouts.response:
             return deadline - now + GRACE_PERIOD  # Let the query report its timeout.
         return max(self._grace_until - now, 0)
-
-    def on_response(self, now: float, suspended: float, *, knows_pauses: bool = False) -> float | None:
-        """Record a response. If this node was absent for longer than the token timeout, return until when.
-
-        A node is absent while corosync hangs or the machine is suspended. corosync doesn't record a suspend
-        as a pause, and its record of a pause may have been cleared.
-
-        Args:
-            now: The current time.
-            suspended: The total time that the machine has spent suspended.
-            knows_pauses: Whether we can read that record. If not, we must assume that a hang has also filled
-                the time in which we weren't looking.
-        """
-        absence = suspended - self._suspended
-        resumed_at = now
-        if self._hang is not None and knows_pauses:
-            if absence < POLL_INTERVAL:
-                # A program that keeps calling gets its response before the next query times out.
-                resumed_at = min(now, self._hang.until + self.timeouts.response + self.timeouts.poll_interval)
-            absence += self._hang.until - self._hang.since
-        elif self._hang is not None:
-            absence += now - self._responded_at
-        self._hang = None
-        self._responded_at = now
-        self._suspended = suspended
-        if self.timeouts.failover is None or absence <= self.timeouts.failover.token:
-            return None
-        return resumed_at
 
     # --- The outcome of a query ---
 
@@ -262,10 +212,8 @@ class Liveness:
 
     def on_timeout(self, now: float) -> None:
         """Record that the query has timed out. The next one is due immediately."""
-        since = self._end_query(now)
-        if self._hang is not None and not self._hang.has_ended:
-            since = self._hang.since
-        self._hang = _Hang(since, now)
+        queried_at = self._end_query(now)
+        self.absence.on_timeout(queried_at, now)
         self._become_idle(now)
 
     def on_loss(self) -> None:
@@ -279,7 +227,7 @@ class Liveness:
     def on_disconnect(self, retry_at: float) -> None:
         """Record that the query has failed, and that the watcher is not connected."""
         self.timeouts.failover = None
-        self._hang = None
+        self.absence.on_disconnect()
         self._become_idle(retry_at)
 
     def _end_query(self, now: float) -> float:

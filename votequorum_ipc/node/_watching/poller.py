@@ -112,7 +112,7 @@ class Poller:
     def is_hung(self) -> bool:
         """Return whether the last query has timed out, and there is no sign of a recovery."""
         if self._follower.current is not None:
-            return self._liveness.is_hung and self._is_silent()
+            return self._liveness.absence.is_hung and self._is_silent()
         is_recent = boottime() - self.queried_at <= self._timeouts.response + self._timeouts.poll_interval
         return isinstance(self._connection_error, Timeout) and is_recent
 
@@ -252,7 +252,7 @@ class Poller:
         self._timeouts.failover = follower.failover
         try:
             status = await self._poll(follower)
-            resumed_at = self._liveness.on_response(
+            resumed_at = self._liveness.absence.on_response(
                 steady_time(), suspended(), knows_pauses=follower.knows_pauses
             )
             if resumed_at is not None:
