@@ -48,7 +48,7 @@ from votequorum_ipc._runtime.backend import steady_time
 from votequorum_ipc.daemon import ServerConnection
 from votequorum_ipc.node import follow
 from votequorum_ipc.node._config.failover_times import FailoverTimes
-from votequorum_ipc.node._following import ring_check
+from votequorum_ipc.node._following import ring_check, subscriptions
 from votequorum_ipc.node._following.notifications import Announced
 from votequorum_ipc.node.follow import Follower, open_follower
 from votequorum_ipc.testing import simulated_cluster
@@ -124,7 +124,7 @@ async def test_membership_is_tracked_without_quorum_service(
     def unknown(*_: object) -> NoReturn:
         raise InvalidParam("the address leads to only one service")
 
-    monkeypatch.setattr(follow, "sibling", unknown)
+    monkeypatch.setattr(subscriptions, "sibling", unknown)
     changes: list[Change] = []
 
     def memberships() -> list[MembershipChanged]:
@@ -154,7 +154,7 @@ async def test_quorum_is_reported_if_cmap_fails(daemon: Daemon, monkeypatch: pyt
         handles.append(cmap)
         raise TryAgain
 
-    monkeypatch.setattr("votequorum_ipc.node.follow.read_nodelist", fail)
+    monkeypatch.setattr(subscriptions, "read_nodelist", fail)
     async with open_follower(None) as follower:
         with pytest.raises(BadHandle):
             handles[0].fileno()  # The handle is closed, because no task would read its events.

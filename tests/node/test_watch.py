@@ -821,7 +821,7 @@ async def test_busy_daemon_is_retried(monkeypatch: pytest.MonkeyPatch) -> None:
         assert [(await anext(watcher)).state, next(refusals, None)] == [QUORATE, None]
 
 
-@pytest.mark.parametrize("handle", ["_quorum", "_votequorum", "_cmap"])
+@pytest.mark.parametrize("handle", ["quorum", "votequorum", "_cmap"])
 async def test_losing_one_connection_causes_reconnect(handle: str) -> None:
     """A single view reports both `Lost` and `Connected`."""
     async with (
@@ -829,7 +829,8 @@ async def test_losing_one_connection_causes_reconnect(handle: str) -> None:
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
     ):
         first = await anext(watcher)
-        getattr(watcher._poller._follower.current, handle).connection._transport.setup_socket.shutdown(2)
+        subscriptions = watcher._poller._follower.current._subscriptions
+        getattr(subscriptions, handle).connection._transport.setup_socket.shutdown(2)
         view = await anext(watcher)
         lost, found = view.changes
         assert isinstance(lost, Lost)

@@ -33,6 +33,7 @@ from votequorum_ipc._runtime import backend
 from votequorum_ipc.daemon.services.cmap import CmapService
 from votequorum_ipc.daemon.services.quorum import QuorumService
 from votequorum_ipc.ipc import wait_for_any
+from votequorum_ipc.node._following.subscriptions import Subscriptions
 from votequorum_ipc.node.follow import Follower
 from votequorum_ipc.testing import simulated_cluster
 
@@ -274,13 +275,13 @@ async def test_daemon_hang_is_reported_if_watcher_is_shared(autojump_clock, clus
 @pytest.mark.parametrize("idle", [1.45, 60])
 async def test_watcher_recovers_from_cancelled_connect(autojump_clock, cluster, monkeypatch, idle):
     """corosync can't respond to a handshake that we have closed, so the next one gets the whole timeout."""
-    initialize = Follower._initialize_quorum
+    initialize = Subscriptions._initialize_quorum
 
     async def slow_initialize(*args):
         await trio.sleep(0.3)
         return await initialize(*args)
 
-    monkeypatch.setattr(Follower, "_initialize_quorum", slow_initialize)
+    monkeypatch.setattr(Subscriptions, "_initialize_quorum", slow_initialize)
     async with watch_quorum(cluster.address(1)) as watcher:
         with trio.move_on_after(0.01):
             await watcher.current()
@@ -320,11 +321,11 @@ async def test_membership_sync_is_not_reported_as_hang(autojump_clock, watcher, 
 
 async def test_cancellation_does_not_cause_reconnect(autojump_clock, cluster, monkeypatch):
     """Connections that were opened before the cancellation are reused by the next call."""
-    initialize_quorum = mock.create_autospec(Follower._initialize_quorum)
-    initialize_quorum.side_effect = Follower._initialize_quorum
-    monkeypatch.setattr(Follower, "_initialize_quorum", initialize_quorum)
+    initialize_quorum = mock.create_autospec(Subscriptions._initialize_quorum)
+    initialize_quorum.side_effect = Subscriptions._initialize_quorum
+    monkeypatch.setattr(Subscriptions, "_initialize_quorum", initialize_quorum)
     async with watch_quorum(cluster.address(1)) as watcher:
-        with mock.patch.object(Follower, "_connect_cmap", hang), trio.move_on_after(0.5):
+        with mock.patch.object(Subscriptions, "_connect_cmap", hang), trio.move_on_after(0.5):
             await watcher.current()
         assert (await watcher.current()).quorate
     assert initialize_quorum.call_count == 1
@@ -341,7 +342,7 @@ async def test_close_during_connect_leaks_nothing(shm_daemon):
 
     with assert_no_leaks():
         async with watch_quorum(patience=DEADLINE) as watcher:
-            with mock.patch.object(Follower, "_connect_cmap", cancel), trio.CancelScope() as scope:
+            with mock.patch.object(Subscriptions, "_connect_cmap", cancel), trio.CancelScope() as scope:
                 await watcher.current()
 
 

@@ -22,49 +22,36 @@ import contextlib
 import math
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from dataclasses import replace
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from .._runtime.backend import sleep, steady_time
 from .._runtime.backend_protocol import Event
 from .._runtime.silence import move_on_after_silence
-from ..cmap import Cmap
 from ..errors import (
-    BadHandle,
     BeingDecided,
     CsError,
-    InvalidParam,
     Library,
     NotExist,
-    NotSupported,
     QueueFull,
     TryAgain,
 )
-from ..handle import Handle
-from ..ipc import Address, let_servers_end, sibling, wait_for_any
-from ..ipc.handshake import nothing_listens
-from ..quorum import Quorum
+from ..ipc import Address, wait_for_any
 from ..types import (
-    ALL_TRACK_TYPES,
     Change,
     ClusterStatus,
     InfoFlags,
     NodeInfo,
     NodelistNotification,
     QuorumNotification,
-    QuorumType,
-    Value,
 )
 from ..votequorum import Votequorum
-from ._config.failover_times import TIMEOUT_KEYS, TIMEOUT_PREFIXES, FailoverTimes
-from ._config.nodelist import PREFIX, RELOADING
-from ._config.nodelist_reader import read_nodelist
-from ._following.notifications import STATUS_KEYS, Announced
+from ._config.failover_times import FailoverTimes
+from ._following.notifications import Announced
 from ._following.pending_decision import CONFIRM_INTERVAL, PendingDecision, tracked_pending
 from ._following.ring_check import RingCheck
-from .explain import is_failure, why_undecided
-from .services import ATTEMPT_TIMEOUTS, ReconnectBackoff, Services
-
-HandleT = TypeVar("HandleT", Quorum, Votequorum)
+from ._following.subscriptions import Subscriptions
+from .explain import why_undecided
+from .services import ATTEMPT_TIMEOUTS, Services
 
 _TOKEN_POLL_INTERVAL: Final = 0.2
 """The polling interval while the token is lost, in seconds."""
@@ -96,7 +83,7 @@ TOO_LATE: Final = (
 
 
 class Follower:
-    """Holds the connections to one daemon, and tracks the daemon's state. Call `connect` first.
+    """Tracks the state of one daemon. Call `connect` first.
 
     Args:
         services: The node's shared connections. We read statistics through them, and use the same address and
@@ -119,18 +106,11 @@ class Follower:
         self.is_superseded = False
         """Whether notifications arrived while `poll` was reading its last status with a pending decision."""
         self.ring_check = RingCheck(services)
+        self._subscriptions = Subscriptions(services, on_close=self.ring_check.aclose)
         self._record = record
         self._pending = pending or PendingDecision()
         self._confirm_interval = math.inf if pending is None else CONFIRM_INTERVAL
         self._announced: Announced
-        self._has_quorum_model_1 = False
-        self._connections = contextlib.AsyncExitStack()
-        self._connections.push_async_callback(self.ring_check.aclose)
-        self._quorum: Quorum | None = None
-        self._votequorum: Votequorum | None = None
-        self._cmap: Cmap | None = None
-        self._cmap_backoff = ReconnectBackoff()
-        self._is_closed = False
         self._is_deferring = False
         """Whether only votequorum responded to the last `poll`. If some nodes can't reach each other, they
         keep starting to synchronize, and no notification announces that."""
@@ -159,86 +139,10 @@ class Follower:
                 await self._connect()
                 return
 
-    async def _track(self, handle: HandleT) -> HandleT:
-        async with contextlib.AsyncExitStack() as stack:
-            stack.push_async_exit(handle)
-            await handle.trackstart()
-            self._connections.push_async_exit(stack.pop_all())
-        return handle
-
     async def _connect(self) -> None:
-        address = self.services.address
-        try:
-            quorum_address = sibling(address, "quorum")
-            address = sibling(address, "votequorum")
-            if not self._handles():
-                self._quorum = await self._track(await self._initialize_quorum(quorum_address))
-        except InvalidParam:
-            pass  # The address is for votequorum only, so we cannot locate the quorum service.
-        except Library as error:
-            if not nothing_listens(error):
-                raise
-
-        quorum_type = QuorumType.FREE
-        if self._quorum is None or self._quorum.quorum_type is QuorumType.SET:
-            quorum_type = QuorumType.SET
-        if quorum_type is QuorumType.SET and self._votequorum is None:
-            votequorum = await Votequorum.initialize(address=address, server_uids=self.services.server_uids)
-            self._votequorum = await self._track(votequorum)
-
-        keys = await self._try_cmap()
-        self._announced = Announced(self._record, keys, quorum_type, by_quorum=self._quorum is not None)
-
-    async def _initialize_quorum(self, address: Address) -> Quorum:
-        server_uids = self.services.server_uids
-        try:
-            quorum = await Quorum.initialize(address=address, server_uids=server_uids)
-        except (NotSupported, InvalidParam):
-            # Model 1 requires corosync 3.1.0 or later. Fall back to model 0, which doesn't report which nodes
-            # joined and left.
-            return await Quorum.initialize(model=0, address=address, server_uids=server_uids)
-        self._has_quorum_model_1 = True
-        return quorum
-
-    async def _try_cmap(self) -> dict[str, Value]:
-        """Like `_connect_cmap`, but only record a failure. The quorum state does not depend on cmap."""
-        try:
-            keys = await self._connect_cmap()
-        except CsError as error:
-            self.services.node_list_error = error
-            return {}
-        self.services.node_list_error = None
-        return keys
-
-    async def _retry_cmap(self) -> None:
-        """If connecting to cmap has failed, retry with exponential backoff."""
-        error = self.services.node_list_error
-        if error is None or not is_failure(error) or self._cmap_backoff.remaining():
-            return
-        # Back off before the attempt, so that short timeouts can't cancel every query at this point.
-        self._cmap_backoff.failed(error)
-        self._announced.add_keys(await self._try_cmap())
-
-    async def _connect_cmap(self) -> dict[str, Value]:
-        """Connect to cmap, and track the node list and the timeouts unless this is a one-shot query.
-
-        Return the current values of the `nodelist.` keys, and of the keys in `STATUS_KEYS` and
-        `TIMEOUT_KEYS`.
-        """
-        address = sibling(self.services.address, "cmap")
-        async with contextlib.AsyncExitStack() as stack:
-            cmap = await stack.enter_async_context(
-                Cmap.initialize(address=address, server_uids=self.services.server_uids)
-            )
-            if self.services.tracks_reloads:
-                for prefix in (RELOADING, PREFIX, *TIMEOUT_PREFIXES):
-                    await cmap.track_add(prefix, ALL_TRACK_TYPES)
-            keys = await read_nodelist(cmap, [*STATUS_KEYS, *TIMEOUT_KEYS])
-            if self._is_closed:
-                raise BadHandle("the connection is closed")
-            self._cmap = cmap
-            self._connections.push_async_exit(stack.pop_all())
-        return keys
+        keys = await self._subscriptions.connect()
+        by_quorum = self._subscriptions.quorum is not None
+        self._announced = Announced(self._record, keys, self._subscriptions.quorum_type, by_quorum=by_quorum)
 
     @property
     def failover(self) -> FailoverTimes:
@@ -255,7 +159,7 @@ class Follower:
     @property
     def knows_pauses(self) -> bool:
         """Whether we can read corosync's own record of its pauses. Any version with model 1 keeps one."""
-        return self._has_quorum_model_1 and self.ring_check.is_informed
+        return self._subscriptions.has_quorum_model_1 and self.ring_check.is_informed
 
     @property
     def retry_delay(self) -> float:
@@ -266,49 +170,39 @@ class Follower:
 
     async def aclose(self) -> None:
         """Close all connections."""
-        self._is_closed = True
-        try:
-            await let_servers_end([handle.connection for handle in self._handles()])
-        finally:
-            await self._connections.aclose()
+        await self._subscriptions.aclose()
 
     def check_thread(self) -> None:
         """Raise `BadHandle` if a connection belongs to another thread."""
-        for handle in self._handles():
-            handle.connection.check_thread()
-
-    def _handles(self) -> list[Handle[Any]]:
-        # `drain` reads the handles in this order. corosync announces each membership through the quorum
-        # service first, and then through votequorum. By reading them in the opposite order, we make sure that
-        # we never get votequorum's notification without also getting the one from the quorum service.
-        handles = (self._votequorum, self._quorum, self._cmap)
-        return [handle for handle in handles if handle is not None]
+        for connection in self._subscriptions.connections():
+            connection.check_thread()
 
     # --- Notifications ---
 
     async def wait(self, seconds: float = math.inf, interrupt: Event | None = None) -> None:
         """Wait until a notification arrives, a connection closes, `interrupt` is set, or `seconds` elapse."""
-        await wait_for_any([handle.connection for handle in self._handles()], seconds, interrupt)
+        await wait_for_any(self._subscriptions.connections(), seconds, interrupt)
 
     def has_news(self) -> bool:
         """Return whether a notification has arrived or a connection has closed."""
-        return any(handle.connection.has_news() for handle in self._handles())
+        return any(connection.has_news() for connection in self._subscriptions.connections())
 
     def is_disconnected(self) -> bool:
         """Return whether the daemon has closed a connection, even if some notifications are still unread."""
-        for handle in self._handles():
+        for connection in self._subscriptions.connections():
             with contextlib.suppress(Library):
-                handle.connection.queued_events()
-        return any(handle.connection.has_failed for handle in self._handles())
+                connection.queued_events()
+        return any(connection.has_failed for connection in self._subscriptions.connections())
 
     def is_silent(self) -> bool:
         """Return whether the daemon has sent nothing, although it owes a response to a cancelled query."""
         if self.has_news():
             return False
-        handles = self._handles()
-        if self._votequorum is not None and (self._announced.undecided or self._is_deferring):
-            handles = [self._votequorum]  # The other services defer their responses.
-        return any(handle.connection._expects_response() for handle in handles)
+        connections = self._subscriptions.connections()
+        votequorum = self._subscriptions.votequorum
+        if votequorum is not None and (self._announced.undecided or self._is_deferring):
+            connections = [votequorum.connection]  # The other services defer their responses.
+        return any(connection._expects_response() for connection in connections)
 
     def drain(self) -> bool:
         """Process all queued notifications. Return whether any came from the votequorum or quorum service.
@@ -323,7 +217,7 @@ class Follower:
         count_before = self._announced.count
         first_error: CsError | None = None
         events: list[Any] = []
-        for handle in self._handles():
+        for handle in self._subscriptions.handles():
             received: list[Any] = []
             try:
                 while (event := handle.next_event_nowait()) is not None:
@@ -333,11 +227,11 @@ class Follower:
                         self._resent[type(event)] = event
             except CsError as error:
                 first_error = first_error or error
-            if handle is self._quorum:
+            if handle is self._subscriptions.quorum:
                 events = received + events
             else:
                 events += received
-        if first_error is not None and self._has_quorum_model_1:
+        if first_error is not None and self._subscriptions.has_quorum_model_1:
             events = self._announced.until_gap(events)
         self._announced.apply(events)
         self._draining = False
@@ -409,7 +303,7 @@ class Follower:
         self.is_late = False
         await self._catch_up()
         count_before_attempt = self._announced.count
-        if self._votequorum is None:
+        if self._subscriptions.votequorum is None:
             # Without votequorum, nothing responds during synchronization, so it looks like a hang.
             deferred_after = math.inf
         with move_on_after_silence(deferred_after) as scope:
@@ -434,7 +328,9 @@ class Follower:
         """Return the status, or None if the decision can't be trusted. Raises `TryAgain` like `poll`."""
         if self._announced.undecided:
             return None
-        await self._retry_cmap()
+        keys = await self._subscriptions.retry_cmap()
+        if keys is not None:
+            self._announced.add_keys(keys)
         started_at = steady_time()
         statistics = self.services.statistics.current
         status = await self._query()
@@ -443,10 +339,10 @@ class Follower:
         checked_at = steady_time()
         if not await self.ring_check.is_intact(self._announced.ring_id, self.failover):
             return None
-        if self.services.statistics.current is not statistics and self._quorum is not None:
+        if self.services.statistics.current is not statistics and self._subscriptions.quorum is not None:
             # The next ring may have formed since the query. corosync serves the statistics on a new
             # connection even then, but it defers this request until it has announced that ring.
-            await self._quorum.getquorate()
+            await self._subscriptions.quorum.getquorate()
         if self.drain() or status is None:
             self.inconsistent = True
             raise TryAgain(_INCONSISTENT)
@@ -469,23 +365,25 @@ class Follower:
         Raises:
             QueueFull: If the backlog is so long that it would be faster to reconnect.
         """
+        votequorum = self._subscriptions.votequorum
         count_before = self._announced.count
-        while self.drain() and self._votequorum is not None and self._announced.undecided:
+        while self.drain() and votequorum is not None and self._announced.undecided:
             if self._announced.count > count_before + _MAX_BACKLOG:
                 raise QueueFull("too many notifications since the last query; reconnect")
-            await self._votequorum.getinfo()
+            await votequorum.getinfo()
 
     async def _read_undecided(self) -> ClusterStatus:
         """Return a status that contains the current members and the result of the last quorum decision.
 
         This queries only votequorum, which responds even while nodes are synchronizing.
         """
+        votequorum = self._subscriptions.votequorum
         own = None
         infos: list[NodeInfo | None] = [None] * len(self._announced.members)
         members: tuple[int, ...] | None = None
-        while self._votequorum is not None and members != self._announced.members:
+        while votequorum is not None and members != self._announced.members:
             members = self._announced.members
-            own, *infos = await _getinfo_all(self._votequorum, [0, *members])
+            own, *infos = await _getinfo_all(votequorum, [0, *members])
             self.drain()
         if not self._announced.started:
             # Use the first status that we read as the baseline for detecting changes.
@@ -506,18 +404,19 @@ class Follower:
 
     async def _query(self) -> ClusterStatus | None:
         """Make one attempt to read the status. Return None if the responses are inconsistent."""
+        votequorum = self._subscriptions.votequorum
         members = self._announced.members
         quorate = None
-        if self._quorum is not None:
-            quorate = await self._quorum.getquorate()
-        if self._votequorum is None:
+        if self._subscriptions.quorum is not None:
+            quorate = await self._subscriptions.quorum.getquorate()
+        if votequorum is None:
             if self.drain() or quorate != self._announced.quorate:
                 return None
             return self._announced.status(None, [None] * len(members))
 
         self._context += 1
         self._resent = {}
-        own, *infos, own_again = await _getinfo_all(self._votequorum, [0, *members, 0], self._context)
+        own, *infos, own_again = await _getinfo_all(votequorum, [0, *members, 0], self._context)
         if own is None or own != own_again:
             return None
 
@@ -532,7 +431,7 @@ class Follower:
         # state of another. To rule that out, query them again.
         remote_infos = [info for info in known_infos if info.node_id != own.node_id]
         changed = any(self._announced.differs(info) for info in remote_infos)
-        if changed and len(remote_infos) > 1 and await _getinfo_all(self._votequorum, members) != infos:
+        if changed and len(remote_infos) > 1 and await _getinfo_all(votequorum, members) != infos:
             return None
 
         if quorate is None:
