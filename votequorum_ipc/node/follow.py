@@ -414,6 +414,24 @@ class Follower:
                 return None
             return self._announced.status(None, [None] * len(members))
 
+        responses = await self._read_stable_infos(votequorum, members)
+        if responses is None:
+            return None
+        own, infos = responses
+        if quorate is None:
+            quorate = own.quorate
+        if self.drain() or not self._is_consistent(own, infos, quorate):
+            return None
+        self._announced.compare(own, infos)
+        return self._announced.status(own, infos)
+
+    async def _read_stable_infos(
+        self, votequorum: Votequorum, members: Sequence[int]
+    ) -> tuple[NodeInfo, list[NodeInfo | None]] | None:
+        """Return the `getinfo` results for the local node and the members, or None if a node is changing.
+
+        This also makes votequorum resend its notifications, for the next `drain`.
+        """
         self._context += 1
         self._resent = {}
         own, *infos, own_again = await _getinfo_all(votequorum, [0, *members, 0], self._context)
@@ -433,13 +451,7 @@ class Follower:
         changed = any(self._announced.differs(info) for info in remote_infos)
         if changed and len(remote_infos) > 1 and await _getinfo_all(votequorum, members) != infos:
             return None
-
-        if quorate is None:
-            quorate = own.quorate
-        if self.drain() or not self._is_consistent(own, infos, quorate):
-            return None
-        self._announced.compare(own, infos)
-        return self._announced.status(own, infos)
+        return own, infos
 
     def _is_consistent(self, own: NodeInfo, infos: Sequence[NodeInfo | None], quorate: bool) -> bool:
         """Return whether all notifications and responses describe the same membership and quorum state."""
