@@ -39,13 +39,13 @@ from ..ipc import Address, wait_for_any
 from ..types import (
     Change,
     ClusterStatus,
-    InfoFlags,
     NodeInfo,
     NodelistNotification,
     QuorumNotification,
 )
 from ..votequorum import Votequorum
 from ._config.failover_times import FailoverTimes
+from ._following.consistency import Resent, votes_support_quorum
 from ._following.notifications import Announced
 from ._following.pending_decision import CONFIRM_INTERVAL, PendingDecision, tracked_pending
 from ._following.ring_check import RingCheck
@@ -117,10 +117,7 @@ class Follower:
         self._undecided_since = math.inf
         """The time at which we first noticed the pending quorum decision."""
         self._draining = False
-        self._context = 0
-        """The context value of the latest `trackstart` request. Regular notifications have context 0."""
-        self._resent: dict[type, Any] = {}
-        """The notifications that votequorum sent in response to the latest `trackstart`, by type."""
+        self._resent = Resent(context=0)
 
     async def connect(self) -> None:
         """Connect to the daemon and subscribe to its notifications.
@@ -221,10 +218,10 @@ class Follower:
             received: list[Any] = []
             try:
                 while (event := handle.next_event_nowait()) is not None:
-                    if not isinstance(event, NodelistNotification | QuorumNotification) or not event.context:
+                    if isinstance(event, NodelistNotification | QuorumNotification) and event.context:
+                        self._resent.add(event)
+                    else:
                         received.append(event)
-                    elif event.context == self._context:  # Ignore events for cancelled queries.
-                        self._resent[type(event)] = event
             except CsError as error:
                 first_error = first_error or error
             if handle is self._subscriptions.quorum:
@@ -420,7 +417,11 @@ class Follower:
         own, infos = responses
         if quorate is None:
             quorate = own.quorate
-        if self.drain() or not self._is_consistent(own, infos, quorate):
+        if self.drain() or not self._resent.confirms(self._announced):
+            return None
+        if not quorate == own.quorate == self._announced.quorate:
+            return None
+        if not votes_support_quorum(own, infos):
             return None
         self._announced.compare(own, infos)
         return self._announced.status(own, infos)
@@ -432,9 +433,8 @@ class Follower:
 
         This also makes votequorum resend its notifications, for the next `drain`.
         """
-        self._context += 1
-        self._resent = {}
-        own, *infos, own_again = await _getinfo_all(votequorum, [0, *members, 0], self._context)
+        self._resent = Resent(self._resent.context + 1)
+        own, *infos, own_again = await _getinfo_all(votequorum, [0, *members, 0], self._resent.context)
         if own is None or own != own_again:
             return None
 
@@ -452,25 +452,6 @@ class Follower:
         if changed and len(remote_infos) > 1 and await _getinfo_all(votequorum, members) != infos:
             return None
         return own, infos
-
-    def _is_consistent(self, own: NodeInfo, infos: Sequence[NodeInfo | None], quorate: bool) -> bool:
-        """Return whether all notifications and responses describe the same membership and quorum state."""
-        nodelist = self._resent.get(NodelistNotification)
-        quorum = self._resent.get(QuorumNotification)
-        if nodelist is None or quorum is None or nodelist.ring_id != self._announced.ring_id:
-            return False
-        if set(nodelist.members) != set(self._announced.members):
-            return False
-        if not quorum.quorate == own.quorate == self._announced.quorate == quorate:
-            return False
-        if not own.quorate or own.total_votes >= own.quorum:
-            return True
-        # The node claims to be quorate with too few votes. Usually, this means that a device has just
-        # withdrawn its vote: corosync recounts the votes immediately, but doesn't update the quorum state
-        # until the change has been broadcast around the ring. The exceptions are auto_tie_breaker and
-        # master_wins, which can legitimately make a node quorate with too few votes.
-        exceptions = InfoFlags.AUTO_TIE_BREAKER | InfoFlags.QDEVICE_MASTER_WINS
-        return any(info is not None and info.flags & exceptions for info in infos)
 
 
 async def _getinfo_all(

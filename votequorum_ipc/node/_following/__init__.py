@@ -2,6 +2,7 @@
 
 - `subscriptions` opens and closes the connections that receive the daemon's events.
 - `notifications` turns the daemon's events into a status and a list of changes.
+- `consistency` has checks for whether the responses to a query describe one instant.
 - `ring_check` decides whether the daemon's ring can be trusted, with `token_age`, `pauses` and `token_probe`.
 - `pending_decision` lets a timeout report that a quorum decision was pending.
 """
