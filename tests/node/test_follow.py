@@ -50,6 +50,7 @@ from votequorum_ipc.node import follow
 from votequorum_ipc.node._config.failover_times import FailoverTimes
 from votequorum_ipc.node._following import ring_check, subscriptions
 from votequorum_ipc.node._following.notifications import Announced
+from votequorum_ipc.node._following.results import Retry
 from votequorum_ipc.node.follow import Follower, open_follower
 from votequorum_ipc.testing import simulated_cluster
 from votequorum_ipc.wire import message_id
@@ -315,7 +316,7 @@ def falsify(monkeypatch: pytest.MonkeyPatch, change: Callable[[NodeInfo, int], N
 
 @pytest.fixture
 def no_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(follow, "_RETRY_DELAY", 0)
+    monkeypatch.setattr(follow, "RETRY_DELAY", 0)
 
 
 DISAGREEING: dict[str, Callable[[NodeInfo, int], NodeInfo]] = {
@@ -421,8 +422,7 @@ async def test_late_status_is_rejected(autojump_clock, cluster, monkeypatch, del
     async with open_follower(cluster.address(1)) as follower:
         await follower.read()
         monkeypatch.setattr(follower.ring_check, "is_intact", slow_check)
-        with pytest.raises(TryAgain, match="too late"):
-            await follower.poll(deferred_after=60, max_age=max_age)
+        assert await follower.poll(deferred_after=60, max_age=max_age) is Retry.LATE
 
 
 async def test_without_statistics_whole_query_counts(mock_clock, cluster, monkeypatch):
@@ -430,8 +430,7 @@ async def test_without_statistics_whole_query_counts(mock_clock, cluster, monkey
     async with open_follower(cluster.address(1)) as follower:
         monkeypatch.setattr(follower.services.statistics, "call", mock.AsyncMock(side_effect=Library))
         after_answers(monkeypatch, partial(mock_clock.jump, 2))
-        with pytest.raises(TryAgain, match="too late"):
-            await follower.poll(deferred_after=60, max_age=1)
+        assert await follower.poll(deferred_after=60, max_age=1) is Retry.LATE
         assert not follower.knows_pauses
 
 
@@ -454,8 +453,7 @@ async def test_each_pending_decision_is_timed_anew(autojump_clock, cluster):
 async def test_quorum_service_must_agree(mock_clock, cluster, monkeypatch):
     monkeypatch.setattr(Quorum, "getquorate", mock.AsyncMock(return_value=False))
     async with open_follower(cluster.address(1)) as follower:
-        with pytest.raises(TryAgain, match="inconsistent"):
-            await follower.poll(deferred_after=60)
+        assert await follower.poll(deferred_after=60) is Retry.INCONSISTENT
 
 
 @pytest.mark.parametrize(
@@ -471,8 +469,16 @@ async def test_resent_membership_must_agree(mock_clock, cluster, monkeypatch, ch
     async with open_follower(cluster.address(1)) as follower:
         await follower.read()
         monkeypatch.setattr(Votequorum, "next_event_nowait", next_changed_event)
-        with pytest.raises(TryAgain, match="inconsistent"):
-            await follower.poll(deferred_after=60)
+        assert await follower.poll(deferred_after=60) is Retry.INCONSISTENT
+
+
+@pytest.mark.parametrize(
+    ("reason", "message"), [(Retry.LATE, "too late"), (Retry.INCONSISTENT, "inconsistent")]
+)
+async def test_read_explains_last_retry(autojump_clock, cluster, monkeypatch, reason, message):
+    monkeypatch.setattr(Follower, "poll", mock.AsyncMock(return_value=reason))
+    with pytest.raises(TryAgain, match=message):
+        await cluster_status(cluster.address(1))
 
 
 async def test_interrupted_drain_requires_reconnect(mock_clock, cluster):

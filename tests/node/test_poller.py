@@ -1,15 +1,19 @@
 """When a watcher's `Poller` considers its last result valid, and when it reports a doubt without waiting."""
 
 from contextlib import aclosing
+from unittest import mock
 
 import pytest
 import trio
 import trio.testing
 
 from tests.node.support import TOKEN_AGE
+from votequorum_ipc import Timeout
 from votequorum_ipc.node._following.ring_check import RingCheck
+from votequorum_ipc.node._watching.absence import Absence
 from votequorum_ipc.node._watching.poller import Poller
 from votequorum_ipc.node._watching.timeouts import DEFAULT_TIMEOUT
+from votequorum_ipc.node.follow import Follower
 from votequorum_ipc.node.services import Services
 
 
@@ -62,3 +66,27 @@ async def test_lost_token_is_urgent_by_default(autojump_clock, cluster, poller, 
     cluster.set_statistic(1, TOKEN_AGE, 9000)
     status = await poller.query(relied_on=cluster.model.node(1).ring_id)
     assert (status is not None) == is_reported
+
+
+async def test_late_responses_blame_the_program(autojump_clock, poller, monkeypatch):
+    """Unlike a rejected query, a late one is retried twice, even after the timeout."""
+
+    async def slow_check(*args):
+        await trio.sleep(4)
+        return True
+
+    monkeypatch.setattr(RingCheck, "is_intact", slow_check)
+    assert await poller.query(relied_on=None) is None
+    assert await poller.query(relied_on=None) is None
+    error = await poller.query(relied_on=None)
+    assert isinstance(error, Timeout)
+    assert "too late" in str(error)
+
+
+async def test_inconsistent_poll_is_no_response(autojump_clock, poller, monkeypatch):
+    """Only a poll that yields a status ends a hang or a suspend."""
+    on_response = mock.Mock(return_value=None)
+    monkeypatch.setattr(Absence, "on_response", on_response)
+    monkeypatch.setattr(Follower, "_query", mock.AsyncMock(return_value=None))
+    assert await poller.query(relied_on=None) is None
+    on_response.assert_not_called()

@@ -372,7 +372,7 @@ async def test_state_is_consistent_while_qdevice_is_flapping(
 ) -> None:
     """In a two-node cluster with one node down, the device's vote decides quorum."""
     # Retry inconsistent queries almost immediately, so that more of them overlap with a vote.
-    monkeypatch.setattr(follow, "_RETRY_DELAY", 0.001)
+    monkeypatch.setattr(follow, "RETRY_DELAY", 0.001)
     monkeypatch.setattr(follow, "_MAX_ATTEMPTS", 10_000)
     nodes = (Node(1), Node(2, address="192.0.2.2"))
     daemon = start_daemon(Config(nodes=nodes, device=Device(timeout=100_000)))

@@ -14,7 +14,8 @@ from unittest import mock
 
 import trio
 
-from votequorum_ipc.errors import CsError, Library
+from votequorum_ipc.errors import CsError, Library, TryAgain
+from votequorum_ipc.node._following.results import PollResult
 from votequorum_ipc.node._watching.poller import Poller
 from votequorum_ipc.node._watching.timeouts import Timeouts
 from votequorum_ipc.node.follow import Follower
@@ -125,7 +126,7 @@ def _no_reconnect() -> contextlib.AbstractContextManager[Any]:
     """The watcher never reconnects after it loses the connection."""
     original = Poller._read_status
 
-    async def patched(self: Poller, follower: Follower) -> ClusterStatus | None:
+    async def patched(self: Poller, follower: Follower) -> PollResult | TryAgain:
         if self._connected is False:
             raise Library
         return await original(self, follower)

@@ -27,27 +27,15 @@ from typing import Any, Final
 from .._runtime.backend import sleep, steady_time
 from .._runtime.backend_protocol import Event
 from .._runtime.silence import move_on_after_silence
-from ..errors import (
-    BeingDecided,
-    CsError,
-    Library,
-    NotExist,
-    QueueFull,
-    TryAgain,
-)
+from ..errors import BeingDecided, CsError, Library, NotExist, QueueFull, TryAgain
 from ..ipc import Address, wait_for_any
-from ..types import (
-    Change,
-    ClusterStatus,
-    NodeInfo,
-    NodelistNotification,
-    QuorumNotification,
-)
+from ..types import Change, ClusterStatus, NodeInfo, NodelistNotification, QuorumNotification
 from ..votequorum import Votequorum
 from ._config.failover_times import FailoverTimes
 from ._following.consistency import Resent, votes_support_quorum
 from ._following.notifications import Announced
 from ._following.pending_decision import CONFIRM_INTERVAL, PendingDecision, tracked_pending
+from ._following.results import RETRY_DELAY, Decided, PollResult, Retry, Undecided
 from ._following.ring_check import RingCheck
 from ._following.subscriptions import Subscriptions
 from .explain import why_undecided
@@ -64,22 +52,8 @@ _MAX_BACKLOG: Final = 4000
 """Maximum number of notifications that one query reads. This is enough for 1000 membership changes,
 and reading that many takes 0.2 s."""
 
-# The retry limit and delay (in seconds) for queries whose responses can't be used.
 _MAX_ATTEMPTS: Final = 50
-_RETRY_DELAY: Final = 0.02
-
-_BUSY_RETRY_DELAY: Final = 0.1
-"""Seconds before a query is retried if the daemon is busy."""
-
-_INCONSISTENT: Final = (
-    "the daemon's responses are inconsistent, probably because the cluster is changing; try again. "
-    "If this lasts, check corosync's log"
-)
-
-TOO_LATE: Final = (
-    "corosync responds, but this program reads the responses too late to trust them; "
-    "its event loop is blocked, or the machine is overloaded"
-)
+"""How many polls may find unusable responses or a lost token before `read` gives up."""
 
 
 class Follower:
@@ -97,14 +71,6 @@ class Follower:
         self, services: Services, record: Callable[[Change], None], pending: PendingDecision | None = None
     ) -> None:
         self.services = services
-        self.inconsistent = False
-        """Whether the responses to the last query contradicted each other."""
-        self.is_late = False
-        """Whether the responses to the last query were too old by the time that we had read them."""
-        self.confirmed_at = -math.inf
-        """A time after which corosync has confirmed the last status without a pending decision."""
-        self.is_superseded = False
-        """Whether notifications arrived while `poll` was reading its last status with a pending decision."""
         self.ring_check = RingCheck(services)
         self._subscriptions = Subscriptions(services, on_close=self.ring_check.aclose)
         self._record = record
@@ -147,23 +113,9 @@ class Follower:
         return FailoverTimes.of(self._announced.keys)
 
     @property
-    def decision_limit(self) -> float:
-        """The longest useful wait for the pending quorum decision, in seconds."""
-        if self._announced.rings_since > 1:
-            return _UNSTABLE_DECISION_TIMEOUT
-        return math.inf
-
-    @property
     def knows_pauses(self) -> bool:
         """Whether we can read corosync's own record of its pauses. Any version with model 1 keeps one."""
         return self._subscriptions.has_quorum_model_1 and self.ring_check.is_informed
-
-    @property
-    def retry_delay(self) -> float:
-        """How long to wait after `poll` has raised `TryAgain`, in seconds."""
-        if self.inconsistent or self.is_late:
-            return _RETRY_DELAY
-        return _BUSY_RETRY_DELAY
 
     async def aclose(self) -> None:
         """Close all connections."""
@@ -256,22 +208,21 @@ class Follower:
         remaining = decided_within
         retries = 0
         while True:
-            try:
-                status = await self.poll(max(remaining, _TOKEN_POLL_INTERVAL))
-            except TryAgain:
+            result = await self.poll(max(remaining, _TOKEN_POLL_INTERVAL))
+            if isinstance(result, Decided):
+                return result.status
+            if isinstance(result, Retry):
                 retries += 1
-                if retries >= _MAX_ATTEMPTS or not (self.inconsistent or self.is_late):
-                    raise
-                await sleep(_RETRY_DELAY)
+                if retries >= _MAX_ATTEMPTS:
+                    raise TryAgain(result.value)
+                await sleep(RETRY_DELAY)
                 continue
-            if not status.being_decided:
-                return status
 
             if decided_within < math.inf:
-                remaining = started_at + min(decided_within, self.decision_limit) - steady_time()
+                remaining = started_at + min(decided_within, result.max_wait) - steady_time()
                 if remaining <= 0:
-                    return status
-            if self.is_superseded:
+                    return result.status
+            if result.is_superseded:
                 continue
             if self._announced.undecided:
                 await self.wait(min(remaining, self._confirm_interval))
@@ -279,10 +230,10 @@ class Follower:
             # No notification announces the return of the token.
             retries += 1
             if retries >= _MAX_ATTEMPTS and decided_within == math.inf:
-                raise BeingDecided(why_undecided(status))
+                raise BeingDecided(why_undecided(result.status))
             await self.wait(min(remaining, _TOKEN_POLL_INTERVAL))
 
-    async def poll(self, deferred_after: float, max_age: float = math.inf) -> ClusterStatus:
+    async def poll(self, deferred_after: float, max_age: float = math.inf) -> PollResult:
         """Like `read`, but make only one attempt, and don't wait for a pending quorum decision.
 
         Args:
@@ -292,37 +243,36 @@ class Follower:
                 token timeout is a limit too.
 
         Raises:
-            TryAgain: If the daemon is busy, or its responses are `inconsistent`, or it `is_late`. See
-                `retry_delay`.
+            TryAgain: If the daemon is busy.
         """
         started_at = steady_time()
-        self.inconsistent = False
-        self.is_late = False
         await self._catch_up()
         count_before_attempt = self._announced.count
         if self._subscriptions.votequorum is None:
             # Without votequorum, nothing responds during synchronization, so it looks like a hang.
             deferred_after = math.inf
         with move_on_after_silence(deferred_after) as scope:
-            status = await self._attempt(max_age)
-            if status is not None:
-                self._pending.clear()
-                return status
+            result = await self._attempt(max_age)
+            if result is not None:
+                return result
         self._undecided_since = min(self._undecided_since, started_at)
         # We also get here if corosync is hung. In that case the next call blocks too, so we won't wrongly
         # report that a decision is pending.
         status = await self._read_undecided()
         self._pending.record(status)
         self._is_deferring = scope.cancelled_caught
-        self.is_superseded = self._announced.count > count_before_attempt
-        return status
+        return Undecided(
+            status,
+            max_wait=_UNSTABLE_DECISION_TIMEOUT if status.rings_since > 1 else math.inf,
+            is_superseded=self._announced.count > count_before_attempt,
+        )
 
     def reset_baseline(self) -> None:
         """Treat the next status as the first one, and record no changes until it has been read."""
         self._announced.started = False
 
-    async def _attempt(self, max_age: float) -> ClusterStatus | None:
-        """Return the status, or None if the decision can't be trusted. Raises `TryAgain` like `poll`."""
+    async def _attempt(self, max_age: float) -> Decided | Retry | None:
+        """Read the status. Return None if the decision can't be trusted. Raises `TryAgain` like `poll`."""
         if self._announced.undecided:
             return None
         keys = await self._subscriptions.retry_cmap()
@@ -341,17 +291,16 @@ class Follower:
             # connection even then, but it defers this request until it has announced that ring.
             await self._subscriptions.quorum.getquorate()
         if self.drain() or status is None:
-            self.inconsistent = True
-            raise TryAgain(_INCONSISTENT)
+            return Retry.INCONSISTENT
         # A response may have waited while this process didn't run. And if a pause has interrupted the last
         # request, corosync may have responded before recording the pause.
-        self.confirmed_at = checked_at if self.ring_check.is_informed else started_at
-        if steady_time() - self.confirmed_at > min(max_age, self.failover.token):
-            self.is_late = True
-            raise TryAgain(TOO_LATE)
+        confirmed_at = checked_at if self.ring_check.is_informed else started_at
+        if steady_time() - confirmed_at > min(max_age, self.failover.token):
+            return Retry.LATE
         self._announced.started = True
         self._undecided_since = math.inf
-        return status
+        self._pending.clear()
+        return Decided(status, confirmed_at)
 
     async def _catch_up(self) -> None:
         """Read all notifications generated before this call, so that `Announced.undecided` is up to date.

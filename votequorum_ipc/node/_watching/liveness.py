@@ -180,18 +180,22 @@ class Liveness:
         self._confirmed_at = confirmed_at
         self._become_idle(now + self.timeouts.poll_interval)
 
-    def on_pending(self, now: float, limit: float = math.inf) -> bool:
+    def on_pending(self, now: float, limit: float = math.inf, *, is_superseded: bool = False) -> bool:
         """Record that a quorum decision is pending, and return whether it is time to report that.
 
         Args:
             now: The current time.
             limit: Wait no longer than this for the decision, even if `timeouts.decision` is longer.
+            is_superseded: Whether notifications arrived during the query.
         """
         self._pending_since = min(self._pending_since, self._end_query(now))
         self._busy = None
         deadline = self._pending_since + min(self.timeouts.decision, limit)
         self.is_retrying = now < deadline
-        if self.is_retrying:
+        if is_superseded:
+            # The query has consumed the notifications that would have woken us, and perhaps the decision.
+            self.next_query = now
+        elif self.is_retrying:
             self.next_query = min(now + _PENDING_POLL_INTERVAL, deadline)
         else:
             # Keep polling quickly while the decision is still likely to arrive soon.

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable
+from typing import Final
 
 from ..._runtime.backend import move_on_after, steady_time
 from ..._runtime.backend_protocol import Event
@@ -17,10 +18,14 @@ from ...errors import BadHandle, CsError, Timeout, TryAgain
 from ...types import Change, ClusterStatus, Connected, Lost, RingId
 from .._config.failover_times import FailoverTimes
 from .._following.pending_decision import PendingDecision
-from ..follow import TOO_LATE, Follower
+from .._following.results import RETRY_DELAY, Decided, PollResult, Retry, Undecided
+from ..follow import Follower
 from ..services import Reconnecting, Services
 from .liveness import Liveness
 from .timeouts import Timeouts
+
+_BUSY_RETRY_DELAY: Final = 0.1
+"""Seconds before a query is retried if the daemon is busy."""
 
 
 class Poller:
@@ -175,24 +180,24 @@ class Poller:
             return await self._time_out(timeout)
 
         try:
-            status = await self._read_within(scope)
+            polled = await self._read_within(scope)
         except CsError as error:
             self.check_open()
             if isinstance(error, BadHandle):
                 raise  # Not a daemon failure: we were called from the wrong thread or after a fork.
             await self._disconnect(error)
             return error
-        if scope.cancelled_caught:
+        if polled is None:
             return await self._time_out(timeout)
-        result = await self._judge(status, relied_on)
+        result = await self._judge(polled, relied_on)
         if isinstance(result, ClusterStatus) and not self._connected:
             self._connected = True
             self._connection_error = None
             self._record(Connected())
         return result
 
-    async def _read_within(self, scope: SilenceScope) -> ClusterStatus | None:
-        """Connect if necessary, and run `_read_status`. Only corosync's silence counts as time spent."""
+    async def _read_within(self, scope: SilenceScope) -> PollResult | TryAgain | None:
+        """Connect if necessary, and run `_read_status`. Return None if corosync is silent for too long."""
         was_connected = self._follower.current is not None
         started_at = steady_time()
         try:
@@ -246,75 +251,85 @@ class Poller:
         if follower is not None:
             await follower.aclose()
 
-    async def _read_status(self, follower: Follower) -> ClusterStatus | None:
-        """Return the status, or None if the daemon is busy or its responses are inconsistent."""
+    async def _read_status(self, follower: Follower) -> PollResult | TryAgain:
+        """Poll the follower. If this node turns out to have been absent, doubt its ring and poll again."""
         self.queried_at = boottime()  # Connecting may have taken long.
         self._timeouts.failover = follower.failover
-        try:
-            status = await self._poll(follower)
-            resumed_at = self._liveness.absence.on_response(
-                steady_time(), suspended(), knows_pauses=follower.knows_pauses
-            )
-            if resumed_at is not None:
-                follower.ring_check.pauses.on_resume(resumed_at, follower.failover)
-                status = await self._poll(follower)
-        except TryAgain:
-            return None
-        self._timeouts.failover = follower.failover
-        return status
+        result = await self._poll(follower)
+        if isinstance(result, Retry | TryAgain):
+            return result
 
-    async def _poll(self, follower: Follower) -> ClusterStatus:
+        absence = self._liveness.absence
+        resumed_at = absence.on_response(steady_time(), suspended(), knows_pauses=follower.knows_pauses)
+        if resumed_at is not None:
+            follower.ring_check.pauses.on_resume(resumed_at, follower.failover)
+            result = await self._poll(follower)
+            if isinstance(result, Retry | TryAgain):
+                return result
+        self._timeouts.failover = follower.failover  # Polling may have found a reload.
+        return result
+
+    async def _poll(self, follower: Follower) -> PollResult | TryAgain:
+        """Poll once. Return the error of a busy daemon, because raising it would drop the connection."""
         if not self._connected:
             # Changes are relative to the first status that we report, not to one that we have discarded.
             follower.reset_baseline()
-        return await follower.poll(self._timeouts.decision, self._timeouts.max_age)
+        try:
+            return await follower.poll(self._timeouts.decision, self._timeouts.max_age)
+        except TryAgain as error:
+            return error
 
     async def _judge(
-        self, status: ClusterStatus | None, relied_on: RingId | None
+        self, result: PollResult | TryAgain, relied_on: RingId | None
     ) -> ClusterStatus | CsError | None:
         """Decide whether to report the result of `_read_status`, to retry, or to give up."""
         self.check_open()
+        now = steady_time()
+        match result:
+            case Decided():
+                self._liveness.on_result(now, result.confirmed_at)
+                return result.status
+            case Undecided():
+                max_wait = self._max_wait(result, relied_on, now)
+                if self._liveness.on_pending(now, max_wait, is_superseded=result.is_superseded):
+                    return result.status
+            case Retry():
+                if self._liveness.on_busy(now, RETRY_DELAY, is_rejected=False):
+                    return await self._time_out(self._timeouts.response, result)
+            case TryAgain():
+                if self._liveness.on_busy(now, _BUSY_RETRY_DELAY, is_rejected=True):
+                    return await self._time_out(self._timeouts.response)
+        return None
+
+    def _max_wait(self, result: Undecided, relied_on: RingId | None, now: float) -> float:
+        """Return how long to wait for a pending decision: not at all, if `relied_on` may be broken."""
         follower = self._follower.current
         assert follower is not None
-        now = steady_time()
-        if status is None:
-            is_rejected = not (follower.inconsistent or follower.is_late)
-            if self._liveness.on_busy(now, follower.retry_delay, is_rejected=is_rejected):
-                return await self._time_out(self._timeouts.response)
-            return None
-        if not status.being_decided:
-            self._liveness.on_result(now, follower.confirmed_at)
-            return status
-        limit = follower.decision_limit
         check = follower.ring_check
         if relied_on is not None and check.pauses.is_suspect(now):
-            limit = 0
+            return 0
         # A program that sets its own timeout has chosen how long to wait for a failover.
-        if relied_on == status.ring_id and check.has_lost_token and self._timeouts.is_default:
-            limit = 0
-        must_report = self._liveness.on_pending(now, limit)
-        if follower.is_superseded:
-            # The query has consumed the notifications that would have woken us, and perhaps the decision.
-            self._liveness.next_query = now
-        return status if must_report else None
+        if relied_on == result.status.ring_id and check.has_lost_token and self._timeouts.is_default:
+            return 0
+        return result.max_wait
 
-    async def _time_out(self, timeout: float) -> Timeout:
+    async def _time_out(self, timeout: float, reason: Retry | None = None) -> Timeout:
+        """Give up on the query. `reason` is None if corosync is silent or busy."""
         self.check_open()
         error = Timeout(
             f"corosync did not respond within {round(timeout, 2):g} s; "
             "it is hung or stopped, or the machine is overloaded. Check its log"
         )
-        follower = self._follower.current
-        if follower is None:
+        if self._follower.current is None:
             # The next query continues with the connections that are already open.
             self._record_failure(error)
-        elif follower.inconsistent:
+        elif reason is Retry.INCONSISTENT:
             # If the responses are still inconsistent, the follower's own state may be wrong, so reconnect.
             await self._disconnect(error)
         else:
             self._liveness.on_timeout(steady_time())
-            if follower.is_late:
-                return Timeout(TOO_LATE)
+            if reason is Retry.LATE:
+                return Timeout(reason.value)
         return error
 
     async def _disconnect(self, error: CsError) -> None:
