@@ -85,7 +85,7 @@ least_mtu = minimum_mtu  # former name
 async def read_links(services: Services, nodes: Sequence[ConfiguredNode]) -> tuple[Link, ...]:
     """Return the links to all other nodes, without statistics.
 
-    corosync only reports links if the transport is knet.
+    corosync reports links for every transport: knet, udp and udpu.
 
     Raises:
         CsError: If none of the links can be read.

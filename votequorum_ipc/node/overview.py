@@ -103,7 +103,11 @@ class Overview:
 
     @property
     def status(self) -> ClusterStatus | None:
-        """The same as `reported`, except that it is None while quorum is unknown."""
+        """The same as `reported`, except that it is None if `errors` has an entry for "quorum".
+
+        An `Observer` adds that entry while quorum is unknown. `read_once` never does, so its status may have
+        `being_decided` set, or come from a daemon without a quorum provider.
+        """
         if "quorum" in self.errors:
             return None
         return self.reported
