@@ -64,9 +64,20 @@ class Mutant:
         return ast.unparse(ast.fix_missing_locations(changed))
 
     @property
+    def rewritten_line(self) -> int:
+        """The number that `line` has in `rewrite(original)`."""
+        target, _ = list(walk(ast.parse(rewrite(self.original))))[self.position]
+        return getattr(target, "lineno", 0)
+
+    @property
     def name(self) -> str:
         """An identifier that does not depend on line numbers."""
         return f"{self.where}: {self.what}"
+
+
+def rewrite(source: str) -> str:
+    """Return a module without a mutation, but in the form of its mutants: reformatted, without comments."""
+    return ast.unparse(ast.parse(source))
 
 
 def mutants(source: str) -> list[Mutant]:

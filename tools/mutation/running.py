@@ -1,8 +1,9 @@
 """Runs pytest in a sandbox, on a copy of the source tree, so that mutants never touch the working tree.
 
-The copy contains the files that git doesn't ignore. The tests first run without a mutant. That run must pass.
-It determines the timeouts, and shows which tests execute each line. A mutant gets those tests first. If they
-pass, it gets all tests, because we don't see the lines that run in a subprocess or behind a cache.
+The copy contains the files that git doesn't ignore. The tests first run on modules that are rewritten like
+mutants, but have no mutation. That run must pass, or every mutant would count as killed. It also determines
+the timeouts, and shows which tests execute each line. A mutant gets those tests first. If they pass, it gets
+all tests, because we don't see the lines that run in a subprocess or behind a cache.
 A mutant whose tests time out counts as killed.
 """
 
@@ -13,7 +14,8 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from enum import Enum
 from importlib.util import cache_from_source
@@ -23,11 +25,17 @@ from typing import Final
 import pytest
 
 from . import sandbox
-from .operators import Mutant
+from .operators import Mutant, rewrite
 from .plugin import PROFILE_FILE, SELECTION_FILE
 from .sandbox import ROOT
 
 PACKAGE: Final = "votequorum_ipc"
+
+_SOURCE_TEXT_TESTS: Final = (
+    "tests/ipc/test_boundary.py",
+    "tests/blocking/test_handle.py::test_generated_clients_are_up_to_date",
+)
+"""Tests that depend on a module's comments or formatting, which a mutant loses."""
 
 # Without --assert=plain, pytest would rewrite all of hypothesis for each mutant: its cache is read-only.
 _PYTEST: Final = (
@@ -38,6 +46,7 @@ _PYTEST: Final = (
     "--assert=plain",
     "-pno:cacheprovider",
     "-ptools.mutation.plugin",
+    *(f"--deselect={test}" for test in _SOURCE_TEXT_TESTS),
 )
 
 
@@ -50,7 +59,7 @@ class Outcome(Enum):
 
 
 class BaselineError(Exception):
-    """The tests fail on the unmodified code, or the sandbox cannot be created."""
+    """The tests fail without a mutation, or the sandbox cannot be created."""
 
 
 @dataclass(frozen=True)
@@ -62,7 +71,7 @@ class Baseline:
     durations: Mapping[str, float]
     """The duration of each test."""
     lines: Mapping[str, Mapping[str, list[str]]]
-    """The tests that execute each line, by file and line number."""
+    """The tests that execute each line, by file and line number in the rewritten module."""
 
     def likely_killers(self, module: str, line: int) -> list[str]:
         """Return the tests that execute a line, or else any part of its module. The fastest come first."""
@@ -94,25 +103,37 @@ class SourceCopy:
         """Run the tests without a mutant, or raise `BaselineError`. This also fills the bytecode caches."""
         options = [f"--profile-lines={PACKAGE}/{module}" for module in modules]
         started_at = time.monotonic()
-        result = sandbox.run(["env", "PYTHONDONTWRITEBYTECODE=", *_PYTEST, *options, *tests], self._root)
+        with self._replaced({module: rewrite(self.source(module)) for module in modules}):
+            result = sandbox.run(["env", "PYTHONDONTWRITEBYTECODE=", *_PYTEST, *options, *tests], self._root)
         if result.returncode != pytest.ExitCode.OK:
-            raise BaselineError(f"pytest {' '.join(tests)} failed on the unmodified code:\n{result.stdout}")
+            raise BaselineError(
+                f"pytest {' '.join(tests)} failed without a mutation:\n{result.stdout}\n"
+                "If a test depends on comments or formatting, list it in tools/mutation/running.py."
+            )
         profile = json.loads((self._root / PROFILE_FILE).read_text())
         return Baseline(tests, time.monotonic() - started_at, profile["durations"], profile["lines"])
 
     def outcome(self, module: str, mutant: Mutant, baseline: Baseline, *, quick: bool = False) -> Outcome:
         """Run the tests on a mutant. With `quick`, only run its likely killers, if it has any."""
-        self._write(module, mutant.source)
-        try:
-            if likely := baseline.likely_killers(module, mutant.line):
+        with self._replaced({module: mutant.source}):
+            if likely := baseline.likely_killers(module, mutant.rewritten_line):
                 (self._root / SELECTION_FILE).write_text(json.dumps(likely))
                 files = sorted({test.partition("::")[0] for test in likely})
                 outcome = self._pytest(["--selected", *files], baseline)
                 if quick or outcome is not Outcome.SURVIVED:
                     return outcome
             return self._pytest(baseline.tests, baseline)
+
+    @contextmanager
+    def _replaced(self, sources: Mapping[str, str]) -> Iterator[None]:
+        originals = {module: self.source(module) for module in sources}
+        try:
+            for module, source in sources.items():
+                self._write(module, source)
+            yield
         finally:
-            self._write(module, mutant.original)
+            for module, source in originals.items():
+                self._write(module, source)
 
     def _write(self, module: str, source: str) -> None:
         file = self._root / PACKAGE / module

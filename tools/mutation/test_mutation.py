@@ -12,10 +12,10 @@ from click.testing import CliRunner
 from . import sandbox
 from .__main__ import main
 from .exclusions import EXCLUDED_FUNCTIONS, EXCLUDED_PATHS, allowed_mutants
-from .operators import mutants
+from .operators import mutants, rewrite
 from .plan import PLAN, default_tests, modules_in
 from .report import Result, allowlist, score, text
-from .running import PACKAGE, ROOT, Baseline, Outcome, SourceCopy
+from .running import PACKAGE, ROOT, Baseline, BaselineError, Outcome, SourceCopy
 
 SOURCE = '''
 def least(values: list[int], other: bool = True) -> int:
@@ -174,3 +174,24 @@ def test_only_untested_mutant_survives(checkout, namespaces, tmp_path):
     boundary, inverse = (each for each in mutants(source) if "becomes `number" in each.name)
     assert copy.outcome("sign.py", inverse, baseline) is Outcome.KILLED
     assert copy.outcome("sign.py", boundary, baseline) is Outcome.SURVIVED
+
+
+@pytest.mark.slow
+def test_baseline_rejects_test_of_comments(checkout, namespaces, tmp_path):
+    """Such a test would kill every mutant."""
+    copy = SourceCopy(tmp_path)
+    source = "LIMIT = 1  # in seconds\n"
+    (tmp_path / "tree" / PACKAGE / "limit.py").write_text(source)
+    (tmp_path / "tree/test_limit.py").write_text(
+        f"import inspect\nfrom {PACKAGE} import limit\n"
+        "def test_unit(): assert 'seconds' in inspect.getsource(limit)"
+    )
+    with pytest.raises(BaselineError, match="test_unit"):
+        copy.baseline(["limit.py"], ["test_limit.py"])
+    assert copy.source("limit.py") == source
+
+
+def test_line_is_found_in_rewritten_module():
+    source = "# A comment.\n\nfirst = [\n    a,\n]\nsecond = 2\nthird = b\n"
+    [mutant] = mutants(source)
+    assert rewrite(source).splitlines()[mutant.rewritten_line - 1] == "second = 2"
