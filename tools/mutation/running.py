@@ -4,7 +4,9 @@ The copy contains the files that git doesn't ignore. The tests first run on modu
 mutants, but have no mutation. That run must pass, or every mutant would count as killed. It also determines
 the timeouts, and shows which tests execute each line. A mutant gets those tests first. If they pass, it gets
 all tests, because we don't see the lines that run in a subprocess or behind a cache.
-A mutant whose tests time out counts as killed.
+
+Load on the machine can cause a timeout too. A run that times out is therefore repeated with longer timeouts,
+and the mutant only counts as killed if that run fails or times out as well.
 """
 
 from __future__ import annotations
@@ -30,6 +32,13 @@ from .plugin import PROFILE_FILE, SELECTION_FILE
 from .sandbox import ROOT
 
 PACKAGE: Final = "votequorum_ipc"
+
+_SLOWDOWN: Final = 3
+"""How many times as long as in the baseline the tests may take."""
+_RECHECK_SLOWDOWN: Final = 10
+
+_TIMEOUT_BANNER: Final = "+ Timeout +"
+"""pytest-timeout prints this, and then exits with the same status as for a failed test."""
 
 _SOURCE_TEXT_TESTS: Final = (
     "tests/ipc/test_boundary.py",
@@ -142,17 +151,25 @@ class SourceCopy:
         Path(cache_from_source(str(file))).unlink(missing_ok=True)
 
     def _pytest(self, arguments: Sequence[str], baseline: Baseline) -> Outcome:
-        test_timeout = _timeout(max(baseline.durations.values()))
+        outcome = self._pytest_once(arguments, baseline, _SLOWDOWN)
+        if outcome is Outcome.TIMED_OUT:
+            outcome = self._pytest_once(arguments, baseline, _RECHECK_SLOWDOWN)
+        return outcome
+
+    def _pytest_once(self, arguments: Sequence[str], baseline: Baseline, slowdown: int) -> Outcome:
+        test_timeout = _timeout(max(baseline.durations.values()), slowdown)
         command = [*_PYTEST, "--tb=no", f"--timeout={test_timeout}", "--timeout-method=thread", *arguments]
         try:
-            result = sandbox.run(command, self._root, _timeout(baseline.total_duration))
+            result = sandbox.run(command, self._root, _timeout(baseline.total_duration, slowdown))
         except subprocess.TimeoutExpired:
             return Outcome.TIMED_OUT
         # No test is collected if the ids of the selected tests vary between runs.
         if result.returncode in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED):
             return Outcome.SURVIVED
+        if _TIMEOUT_BANNER in result.stdout:
+            return Outcome.TIMED_OUT
         return Outcome.KILLED
 
 
-def _timeout(usual_duration: float) -> float:
-    return 3 * usual_duration + 10
+def _timeout(usual_duration: float, slowdown: int) -> float:
+    return slowdown * usual_duration + 10

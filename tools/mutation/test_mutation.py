@@ -195,3 +195,27 @@ def test_line_is_found_in_rewritten_module():
     source = "# A comment.\n\nfirst = [\n    a,\n]\nsecond = 2\nthird = b\n"
     [mutant] = mutants(source)
     assert rewrite(source).splitlines()[mutant.rewritten_line - 1] == "second = 2"
+
+
+STALLING_TEST = """
+import pathlib, signal, pytest
+runs = pathlib.Path("runs")
+runs.write_text(runs.read_text() + "x")
+stalls = len(runs.read_text()) <= {stalled_runs}
+
+@pytest.mark.timeout(0.1 if stalls else 0)
+def test_stall():
+    if stalls:
+        signal.pause()
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("stalled_runs", "outcome"), [(1, Outcome.SURVIVED), (2, Outcome.TIMED_OUT)])
+def test_timeout_is_rechecked(checkout, namespaces, tmp_path, stalled_runs, outcome):
+    copy = SourceCopy(tmp_path)
+    (tmp_path / "tree" / PACKAGE / "least.py").write_text(SOURCE)
+    (tmp_path / "tree/runs").touch()
+    (tmp_path / "tree/test_stall.py").write_text(STALLING_TEST.format(stalled_runs=stalled_runs))
+    baseline = Baseline(["test_stall.py"], 60, {"test_stall": 60}, {f"{PACKAGE}/least.py": {}})
+    assert copy.outcome("least.py", mutants(SOURCE)[0], baseline) is outcome
