@@ -8,10 +8,15 @@ cluster is healed, the clients close their connections, and the following invari
 - No client holds more file descriptors, mappings or tasks than after its first round, or any files. Its
   memory use stays close to that after its second round.
 - Each tracker received exactly the events that its daemon logged while it was connected, in the same order.
-  The same applies to the changes that `watch_quorum` reported.
+  The same applies to the membership changes that `watch_quorum` reported.
+- `watch_quorum` reported each loss or gain of quorum that its daemon logged.
+- `getinfo` and `getquorate` raised no error other than `Library` and `TryAgain`.
 - No response or event reported quorum for a node with too few votes.
 - The clients have removed the files that killed daemons left in /dev/shm, except for one idle connection.
 - No daemon has exited by itself, except because of a known bug in corosync.
+
+The last round isolates a node until it loses quorum. By then, each kind of call must have succeeded, and the
+trackers and watchers must have received events.
 
 Modules:
 

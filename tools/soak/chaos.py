@@ -24,7 +24,7 @@ from harness.daemon import Daemon
 from harness.host import ROOT
 from harness.waiting import DeadlineError, eventually
 
-from .history import Log, Run, find_mismatch
+from .history import MARGIN, Log, Run, find_mismatch, find_missed_quorum_change
 from .report import Report
 
 DEVICE_NODE = 1
@@ -165,6 +165,23 @@ class Soak:
         self._check()
         self.report.rounds += 1
 
+    def final_round(self) -> None:
+        """Isolate a node until it loses quorum. In a short run, no random fault may last that long."""
+        self._count("nodes isolated until they lost quorum")
+        node = self._any_node()
+        self.cluster.isolate(node.nodeid)
+
+        def has_lost_quorum() -> bool:
+            self._restart_crashed()
+            status = node.status() if node.answers() else None
+            return status is not None and not status.quorate
+
+        eventually(has_lost_quorum, within=MEMBERSHIP_TIMEOUT, otherwise=self.cluster.describe)
+        self._heal()
+        time.sleep(MARGIN)  # A history may lack more recent events, such as the return of quorum.
+        self._check()
+        self.report.rounds += 1
+
     def stop(self) -> None:
         """Stop the clients, and check their final reports."""
         for node in self.cluster:
@@ -176,6 +193,8 @@ class Soak:
         for client in self._clients.values():
             self._verify_resources(client)
         self._verify_histories()
+        for activity in self.report.missing_activities():
+            self._add_violation(f"the whole run had no {activity}")
         checked = self.report.checked
         dead = checked[FILES_REMAINED] + checked[FILES_REMOVED]
         if dead >= MIN_DEAD_DAEMONS and checked[FILES_REMAINED] > checked[FILES_REMOVED]:
@@ -399,6 +418,10 @@ class Soak:
             if change[1] == quorate:
                 return f"two consecutive QuorumChanged events have quorate={quorate}: {message}"
             quorate = change[1]
+        logged = [one for run in self._logs[nodeid].runs for one in run.quorum]
+        lost = message["ended"] != "closed"
+        if reason := find_missed_quorum_change(message["events"], logged, message["until"], lost=lost):
+            return reason
         nodelists = [["nodelist", connected[1]], *[event for event in events if event[0] == "nodelist"]]
         reasons = []
         for run in self._logs[nodeid].runs:
@@ -440,6 +463,7 @@ def soak(report: Report, directory: Path) -> None:
         try:
             while report.elapsed < report.minutes * 60:
                 run.round()
+            run.final_round()
         except (AssertionError, OSError) as error:
             report.violations.append(f"round {report.rounds + 1} failed with {error!r}")
         finally:

@@ -34,6 +34,7 @@ from votequorum_ipc import (
     Connected,
     CsError,
     InfoFlags,
+    Library,
     Lost,
     MembershipChanged,
     NodelistNotification,
@@ -43,6 +44,7 @@ from votequorum_ipc import (
     QuorumV1Notification,
     QuorumView,
     TrackFlags,
+    TryAgain,
     Votequorum,
     watch_quorum,
 )
@@ -96,23 +98,39 @@ class Client:
                 async with task_group() as group:
                     for _ in range(random.randrange(1, 6)):
                         group.start(self._one_call, partial(self._getinfo, votequorum))
-                    group.start(self._one_call, quorum.getquorate)
+                    group.start(self._one_call, partial(self._getquorate, quorum))
                 # `_one_call` suppresses errors. This raises if the daemon has disconnected.
                 votequorum.connection.queued_events()
                 await sleep(random.uniform(0, 0.1))
 
     async def _one_call(self, call: Callable[[], Awaitable[Any]]) -> None:
         start = time.perf_counter()
-        with move_on_after(random.choice([0.0005, 0.005, 5])) as scope, contextlib.suppress(CsError):
-            await call()
-            self.counts["calls completed"] += 1
-            self.slowest = max(self.slowest, time.perf_counter() - start)
+        with move_on_after(random.choice([0.0005, 0.005, 5])) as scope:
+            try:
+                await call()
+            except CsError as error:
+                self._record_failed_call(error)
+            else:
+                self.counts["calls completed"] += 1
+                self.slowest = max(self.slowest, time.perf_counter() - start)
         if scope.cancelled_caught:
             self.counts["calls cancelled"] += 1
+
+    def _record_failed_call(self, error: CsError) -> None:
+        counter = f"calls that raised {type(error).__name__}"
+        self.counts[counter] += 1
+        # A broken call fails hundreds of times per second, so report each error only once per round.
+        if not isinstance(error, Library | TryAgain) and self.counts[counter] == 1:
+            report("violation", text=f"a call raised an error that no fault explains: {error!r}")
+
+    async def _getquorate(self, quorum: Quorum) -> None:
+        await quorum.getquorate()
+        self.counts["getquorate responses"] += 1
 
     async def _getinfo(self, votequorum: Votequorum) -> None:
         sent = time.time()
         info = await votequorum.getinfo()
+        self.counts["getinfo responses"] += 1
         if InfoFlags.QUORATE in info.flags and info.total_votes < info.quorum:
             # During synchronization, the votes are already updated but the quorate flag is not.
             self.counts["responses during synchronization"] += 1
@@ -195,6 +213,7 @@ class Client:
                 lists = [sorted(nodes) for nodes in (members, joined, left)]
                 history.append(["nodelist", str(ring_id), *lists])
             case QuorumChanged(quorate):
+                self.counts["quorum changes"] += 1
                 history.append(["quorum changed", quorate])
 
     def _report_watched(self, history: list[Any], ended: str) -> None:

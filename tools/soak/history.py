@@ -13,6 +13,7 @@ from __future__ import annotations
 import math
 import re
 import time
+from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -207,3 +208,33 @@ def _matches(event: list[Any], logged: Sequence[Logged]) -> bool:
     joined = {node for one in logged for node in one.event[3]}
     left = {node for one in logged for node in one.event[4]}
     return event == [*last[:3], sorted(joined), sorted(left)]
+
+
+def find_missed_quorum_change(
+    history: Sequence[list[Any]], logged: Sequence[Logged], until: float, *, lost: bool
+) -> str | None:
+    """Check that a watcher's changes lead to each quorum state that the daemon logged, in the same ring.
+
+    The first ring is exempt, because the watcher may have connected at any time during it. So is the last
+    ring if the connection was lost. The arguments and the result are those of `find_mismatch`.
+    """
+    _, first_ring, quorate = history[0]
+    if quorate is None:
+        quorate = UNKNOWN
+    ring = first_ring
+    states: dict[str, list[object]] = defaultdict(list)
+    for event in history[1:]:
+        if event[0] == "nodelist":
+            ring = event[1]
+        else:
+            quorate = event[1]
+        states[ring].append(quorate)
+    states.pop(first_ring, None)
+    if lost:
+        states.pop(ring, None)
+
+    for one in logged:
+        _, ring, quorate, _ = one.event
+        if ring in states and quorate not in states[ring] and one.at < until - MARGIN:
+            return f"the watcher missed the change to quorate={quorate} in ring {ring}: {history}"
+    return None

@@ -13,6 +13,9 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from statistics import median_low
 
+REQUIRED_ACTIVITIES = ("getinfo responses", "getquorate responses", "events", "quorum changes", "polls")
+"""The clients' counters that must not stay at zero. A call that always fails breaks no other invariant."""
+
 
 @dataclass
 class Report:
@@ -34,6 +37,10 @@ class Report:
     @property
     def elapsed(self) -> float:
         return time.monotonic() - self.started_at
+
+    def missing_activities(self) -> list[str]:
+        """Return the required activities that no client has reported."""
+        return [name for name in REQUIRED_ACTIVITIES if not self.counts[name]]
 
     def summary(self) -> str:
         """Return a one-line progress summary."""

@@ -1,4 +1,4 @@
-"""A 30-second soak test, and unit tests for the history comparison.
+"""A short soak test, and unit tests for its checks.
 
 An idle machine completes about five rounds per minute, each with about seven histories.
 """
@@ -9,9 +9,12 @@ from pathlib import Path
 
 import pytest
 
+from votequorum_ipc import Library, NotExist, TryAgain
+
 from .chaos import soak
-from .history import UNKNOWN, Logged, Run, find_mismatch
-from .report import Report
+from .client import Client
+from .history import UNKNOWN, Logged, Run, find_mismatch, find_missed_quorum_change
+from .report import REQUIRED_ACTIVITIES, Report
 
 
 @pytest.mark.timeout(240)
@@ -106,3 +109,61 @@ def test_quorum_is_unknown_if_log_is_ambiguous() -> None:
         run.read(0.0, text)
     assert [logged.event[2] for logged in run.quorum] == [True, False, True, False]
     assert [logged.event[2] is UNKNOWN for logged in run.quorum] == [False, True, False, False]
+
+
+@pytest.mark.parametrize(("error", "violations"), [(NotExist, 1), (Library, 0), (TryAgain, 0)])
+async def test_unexplained_error_is_reported_once(capsys, error, violations):
+    async def call():
+        raise error("injected")
+
+    client = Client(device=False)
+    await client._one_call(call)
+    await client._one_call(call)
+    assert capsys.readouterr().out.count('"violation"') == violations
+
+
+def test_call_that_never_succeeds_is_detected():
+    report = Report(minutes=1, seed=0)
+    report.counts.update(REQUIRED_ACTIVITIES)
+    assert report.missing_activities() == []
+    del report.counts["getinfo responses"]
+    assert report.missing_activities() == ["getinfo responses"]
+
+
+ISOLATION_LOG = [
+    Logged(0.0, ["quorum", "1.1", False, [1, 2]], certain=True),
+    Logged(1.0, ["quorum", "1.1", True, [1, 2]], certain=True),
+    Logged(2.0, ["quorum", "1.5", False, [1]], certain=True),
+    Logged(3.0, ["quorum", "1.9", True, [1, 2]], certain=True),
+]
+CONNECTED = ["connected", "1.1", True]
+ISOLATED = ["nodelist", "1.5", [1], [], [2]]
+REJOINED = ["nodelist", "1.9", [1, 2], [2], []]
+LOSS = ["quorum changed", False]
+GAIN = ["quorum changed", True]
+
+
+@pytest.mark.parametrize(
+    ("history", "lost"),
+    [
+        pytest.param([CONNECTED, ISOLATED, REJOINED], False, id="both"),
+        pytest.param([CONNECTED, ISOLATED, REJOINED], True, id="both, then disconnected"),
+        pytest.param([CONNECTED, ISOLATED, LOSS, REJOINED], False, id="gain"),
+        pytest.param([CONNECTED, ISOLATED, REJOINED, LOSS, GAIN], False, id="late loss"),
+    ],
+)
+def test_missed_quorum_change_is_detected(history, lost):
+    assert find_missed_quorum_change(history, ISOLATION_LOG, until=4, lost=lost)
+
+
+@pytest.mark.parametrize(
+    ("history", "until", "lost"),
+    [
+        pytest.param([CONNECTED, ISOLATED, LOSS, REJOINED, GAIN], 4, False, id="complete"),
+        pytest.param([CONNECTED, ISOLATED, LOSS, REJOINED], 4, True, id="disconnected"),
+        pytest.param([CONNECTED, ISOLATED, LOSS, REJOINED], 3, False, id="closed"),
+        pytest.param([["connected", "1.1", None], ISOLATED, REJOINED, GAIN], 4, False, id="undecided"),
+    ],
+)
+def test_correct_quorum_changes_are_accepted(history, until, lost):
+    assert find_missed_quorum_change(history, ISOLATION_LOG, until, lost=lost) is None
