@@ -83,7 +83,9 @@ class Matrix:
         if not self._pytest_args:  # Extra arguments may have deselected some tests.
             results.store(self.directory, outcome)
         failed = [*outcome.failures, *outcome.alone]
-        summary = "passed" if outcome.succeeded else outcome.problem or f"{len(failed)} tests failed"
+        summary = (
+            outcome.problem or f"{outcome.passed} passed, {len(failed)} failed, {outcome.skipped} skipped"
+        )
         print(f"{cell.name}: {summary}, after {seconds / 60:.1f} minutes; log: {log}", flush=True)
         for test in failed:
             print(f"{cell.name}: failed: {test}", flush=True)
@@ -201,11 +203,16 @@ class Matrix:
 
     def run_cell(self, cell: Cell, env: Environment, log: Path, versions: Versions) -> Outcome:
         """Run a cell's tests, then run the failed tests alone, to tell whether load is the cause."""
+        if cell.mode is Mode.REFUSAL:
+            # The library refuses to connect, so the row must not name a corosync.
+            versions = Versions(python=versions.python)
         # Under emulation, corosync leaves little CPU time for other workers.
         workers = 1 if cell.emulated else self._workers
         parallel = self._pytest(cell, env, log, workers, cell.paths)
         if parallel is None:
             return Outcome(cell, versions, problem="pytest exited without a report; see the cell's log")
+        if problem := results.missing_evidence(cell, versions, parallel):
+            return Outcome(cell, versions, problem=problem)
         alone = None
         if parallel.failed and workers > 1:
             print(f"{cell.name}: retrying {len(parallel.failed)} failed tests one at a time", flush=True)
@@ -222,7 +229,7 @@ class Matrix:
         report = env.checkout / REPORT
         report.unlink(missing_ok=True)
         timeout = 900 if cell.emulated else 300
-        options = ["-v", "-p", "no:cacheprovider", f"--timeout={timeout}"]
+        options = ["-v", "-p", "no:cacheprovider", "-p", "tools.compat.plugin", f"--timeout={timeout}"]
         options += [f"--junitxml={env.mounted_at / report.name}", "--override-ini=junit_family=xunit1"]
         if workers > 1:
             options += [f"--numprocesses={workers}", "--dist=worksteal"]

@@ -17,7 +17,7 @@ import pytest
 from .nfs_machines import DIRECTORY, boot_node, boot_server, mount, start_device
 from .systemd_machine import IMAGE_VARIABLE, Guest
 
-pytestmark = pytest.mark.parametrize("version", ["4.2", "4.1", "3"])
+pytestmark = [pytest.mark.corosync, pytest.mark.parametrize("version", ["4.2", "4.1", "3"])]
 
 QUORATE_ALONE = "corosync-quorumtool -s >/run/status && grep '^Nodes: *1$' /run/status"
 HAS_DELEGATIONS = "grep DELEG /proc/locks"

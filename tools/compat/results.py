@@ -17,7 +17,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
-from .cells import ALL_TESTS, CELLS, Cell
+from .cells import ALL_TESTS, CELLS, Cell, User
 
 
 @dataclass(frozen=True)
@@ -43,7 +43,7 @@ class Outcome:
     failures: tuple[str, ...] = ()
     """The tests that failed both times, or could not be run."""
     problem: str = ""
-    """Why the cell could not be run. Empty if it ran."""
+    """Why the cell could not be run, or why its run proves nothing. Otherwise empty."""
     seconds: float = 0.0
     commit: str = ""
     """The commit that was tested."""
@@ -63,6 +63,8 @@ class Report:
     passed: tuple[str, ...] = ()
     skipped: int = 0
     failed: tuple[str, ...] = ()
+    used_corosync: bool = False
+    """Whether a test passed against a real corosync."""
 
 
 def read(file: Path) -> Report:
@@ -72,6 +74,7 @@ def read(file: Path) -> Report:
     """
     passed, failed = [], []
     skipped = 0
+    used_corosync = False
     for case in ET.parse(file).iter("testcase"):
         name = f"{case.get('file')}::{case.get('name')}"
         if case.find("failure") is not None or case.find("error") is not None:
@@ -80,10 +83,23 @@ def read(file: Path) -> Report:
             skipped += 1
         else:
             passed.append(name)
+            if case.find("properties/property[@name='corosync']") is not None:
+                used_corosync = True
     # If a test passes but its teardown fails, pytest reports the test twice.
-    return Report(
-        tuple(name for name in passed if name not in set(failed)), skipped, tuple(dict.fromkeys(failed))
-    )
+    passed = [name for name in passed if name not in failed]
+    return Report(tuple(passed), skipped, tuple(dict.fromkeys(failed)), used_corosync)
+
+
+def missing_evidence(cell: Cell, versions: Versions, report: Report) -> str:
+    """Return why a run without failures doesn't show that the cell works, or an empty string."""
+    if report.failed:
+        return ""
+    if not report.passed:
+        return f"no test passed ({report.skipped} skipped)"
+    # Root without namespaces cannot start corosync, as the note of its cell says.
+    if versions.corosync and not report.used_corosync and cell.user is not User.CONFINED_ROOT:
+        return f"no test used corosync ({len(report.passed)} passed, {report.skipped} skipped)"
+    return ""
 
 
 def store(directory: Path, outcome: Outcome) -> None:

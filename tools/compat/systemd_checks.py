@@ -20,6 +20,8 @@ from harness.markdown import all_blocks
 from .chroot import ROOT
 from .systemd_machine import IMAGE_VARIABLE, Guest, boot
 
+pytestmark = pytest.mark.corosync
+
 QDEVICE = "votequorum-qdevice@disk"
 RUN = "votequorum-run@web"
 MONITOR = "votequorum-monitor@log"

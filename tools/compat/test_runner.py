@@ -6,6 +6,7 @@ import os
 import shutil
 import subprocess
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -232,6 +233,43 @@ def test_results_are_stored_per_environment(tmp_path: Path) -> None:
 
 def test_skipping_all_tests_is_a_failure() -> None:
     assert not Outcome(CELL, skipped=3).succeeded
+
+
+COROSYNC_SUITE = """
+import pytest
+def test_simulated(): pass
+@pytest.mark.corosync
+def test_real(): pass
+@pytest.mark.corosync
+def test_skipped(): pytest.skip()
+"""
+
+
+@pytest.mark.parametrize(
+    ("name", "selection", "columns"),
+    [
+        ("user", "real or skipped", "| 3.1.7, 2.0.6 | the test suite passes |"),
+        ("user", "simulated or skipped", "|  | untested |"),
+        ("arm64", "simulated", "|  | untested |"),
+        ("confined", "simulated or skipped", "| the test suite passes |"),
+        ("confined", "skipped", "|  | untested |"),
+        ("i386", "simulated", "| 3.11.2 |  | a subset passes |"),
+    ],
+)
+def test_named_corosync_must_be_used(tmp_path: Path, name: str, selection: str, columns: str) -> None:
+    [cell] = select_cells([name])
+    (tmp_path / "test_it.py").write_text(COROSYNC_SUITE)
+    variables = {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTHONPATH": str(ROOT)}
+    env = Environment(tmp_path, tmp_path, sys.executable, variables)
+    matrix = Matrix(tmp_path, None, workers=1, pytest_args=["-p", "pytest_timeout", "-k", selection])
+    versions = Versions("3.1.7", "2.0.6", "3.11.2")
+
+    outcome = matrix.run_cell(replace(cell, paths=("test_it.py",)), env, tmp_path / "log", versions)
+
+    lines = table([replace(outcome, cell=cell)]).splitlines()
+    [row] = [line for line in lines if line.endswith(f"| `{name}` |")]
+    assert columns in row
+    assert outcome.succeeded == ("passes" in columns)
 
 
 def test_report_is_read_from_vm_console(tmp_path: Path) -> None:
