@@ -3,7 +3,8 @@
 Each file in `recorded/` is a compressed `votequorum-ipc trace` recording from a single real node. Tests check
 that the simulator responds as corosync did. To record the files again, run
 `python -m protocol_specs.conversations` as root. corosync must be installed. Pacemaker is optional: if it
-isn't installed, the existing Pacemaker recording is kept.
+isn't installed, the existing Pacemaker recording is kept. On a busy machine, the tracer can miss a
+connection. The command then fails, and keeps the existing file.
 """
 
 from __future__ import annotations
@@ -11,23 +12,25 @@ from __future__ import annotations
 import contextlib
 import functools
 import gzip
+import os
 import shutil
 import signal
 import sys
 import tempfile
-import threading
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 from harness import requirements
 from harness.config import Config
+from harness.cref.cmap import CMap
 from harness.daemon import Daemon, one_node
 from harness.waiting import eventually
 from votequorum_ipc.fuzzing import conversations
 from votequorum_ipc.strategies.steps import Step
-from votequorum_ipc.trace.messages import Client, Seen, SeenCall, SeenEvent
+from votequorum_ipc.trace.messages import Client, Seen, SeenCall, SeenEvent, Trouble
 from votequorum_ipc.trace.recording import Recorder, read
 from votequorum_ipc.trace.tracer import Tracer
 from votequorum_ipc.wire import Kind
@@ -85,25 +88,62 @@ def messages() -> Iterator[tuple[str, Kind, bytes]]:
 # --- recording ---
 
 
+class IncompleteTraceError(Exception):
+    """The tracer may have missed some messages."""
+
+
 @functools.cache
 def _without_origin(client: Client) -> Client:
     return Client(replace(client.program, origin=""), client.service)
 
 
-def _record(name: str, daemon: Daemon, workload: Callable[[], None]) -> None:
-    """Record a daemon's traffic while `workload` runs."""
-    with tempfile.TemporaryDirectory() as directory, Tracer(daemon.pid) as tracer:
+def _record(name: str, daemon: Daemon, workload: Callable[[], object]) -> None:
+    """Record a daemon's traffic while `workload` runs. After any error, the existing file is unchanged."""
+    records = _trace(daemon, workload)
+    for seen in records:
+        # Pacemaker leaves some events unread, but they are in the trace.
+        if isinstance(seen, Trouble) and not seen.text.startswith("does not read its events"):
+            raise IncompleteTraceError(f"{seen.client.program}: {seen.text}")
+    if not records:
+        raise IncompleteTraceError("no client sent a request")
+
+    with tempfile.TemporaryDirectory() as directory:
         path = Path(directory) / "file"
         with contextlib.closing(Recorder(path)) as recorder:
-            tracer.poll()
-            thread = threading.Thread(target=workload)
-            thread.start()
-            while thread.is_alive() or len(tracer):
-                for seen in tracer.poll():
-                    # Keep details of the recording machine out of the repository.
-                    recorder.add(replace(seen, client=_without_origin(seen.client)))
+            for seen in records:
+                # Keep details of the recording machine out of the repository.
+                recorder.add(replace(seen, client=_without_origin(seen.client)))
         DIRECTORY.mkdir(exist_ok=True)
         (DIRECTORY / f"{name}.pcap.gz").write_bytes(gzip.compress(path.read_bytes(), mtime=0))
+
+
+def _trace(daemon: Daemon, workload: Callable[[], object]) -> list[Seen]:
+    """Return the traffic of the programs that `workload` runs."""
+    records: list[Seen] = []
+    own_services: set[str] = set()
+
+    def is_wanted(client: Client) -> bool:
+        if client.program.pid == os.getpid():
+            own_services.add(client.service)
+            return False
+        return True
+
+    def has_caught_up() -> bool:
+        records.extend(tracer.poll())
+        return "cmap" in own_services and len(tracer) == 0
+
+    with Tracer(daemon.pid, is_wanted) as tracer, ThreadPoolExecutor() as executor:
+        tracer.poll()
+        if not tracer.uses_inotify:
+            raise IncompleteTraceError("inotify is unavailable")
+        running = executor.submit(workload)
+        while not running.done():
+            records.extend(tracer.poll())
+        running.result()
+        # The tracer learns of connections late, but in order. Once it sees ours, it has seen all the others.
+        with daemon.namespace(), CMap():
+            eventually(has_caught_up, otherwise="the tracer has seen every connection close")
+    return records
 
 
 def _run_each(commands: Sequence[str], daemon: Daemon) -> None:
@@ -142,7 +182,10 @@ def main() -> None:
         workloads["pacemaker"] = _pacemaker
     for name, workload in workloads.items():
         with tempfile.TemporaryDirectory() as directory, one_node(CONFIG, Path(directory)) as daemon:
-            _record(name, daemon, functools.partial(workload, daemon))
+            try:
+                _record(name, daemon, functools.partial(workload, daemon))
+            except IncompleteTraceError as error:
+                sys.exit(f"{name}: kept the existing recording, because the new one is incomplete: {error}")
             print(f"{name}: {len(conversation(name))} calls and events")
 
 
