@@ -11,7 +11,6 @@ import signal
 import statistics
 import sys
 import tempfile
-import threading
 import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from pathlib import Path
@@ -46,48 +45,38 @@ def summarize(seconds: Sequence[float]) -> str:
 
 
 async def until_library(times: int = 10) -> None:
-    """Measure how long pending calls take to fail after another thread sees the sockets close."""
+    """Measure how long pending calls take to fail after the daemon is killed.
+
+    This includes the time that the kernel takes to close the daemon's sockets. We can't start from that
+    moment, because an observer of the sockets may wake up later than the calls do.
+    """
     for transport in TRANSPORTS:
         durations: list[float] = []
         for _ in range(times):
             with corosync(transport) as daemon:
-                async with Votequorum.initialize() as handle:
-                    daemon.signal(signal.SIGSTOP)
-                    async with trio.open_nursery() as nursery:
-                        for call in [handle.getinfo] * 50 + [handle.next_event] * 3:
-                            nursery.start_soon(_record_failure_time, call, durations)
-                        await trio.testing.wait_all_tasks_blocked()
-                        closed = _Observer(daemon)
-                        daemon.signal(signal.SIGKILL)
-                    durations[-53:] = [end - closed.get() for end in durations[-53:]]
-        print(
-            f"socket closed to Library, {transport}, {len(durations)} waiting calls: {summarize(durations)}"
-        )
+                durations += await _kill_during_calls(daemon)
+        print(f"SIGKILL to Library, {transport}, {len(durations)} waiting calls: {summarize(durations)}")
 
 
-class _Observer(threading.Thread):
-    """Records when the daemon closes a socket."""
-
-    def __init__(self, daemon: Daemon) -> None:
-        super().__init__()
-        self._socket = daemon.connect("quorum")
-        self._closed = 0.0
-        self.start()
-
-    def run(self) -> None:
-        with self._socket, contextlib.suppress(OSError):
-            self._socket.recv(1)
-        self._closed = time.perf_counter()
-
-    def get(self) -> float:
-        self.join()
-        return self._closed
+async def _kill_during_calls(daemon: Daemon) -> list[float]:
+    """Kill the daemon, and return the seconds until each pending call has failed."""
+    failure_times: list[float] = []
+    async with Votequorum.initialize() as handle, trio.open_nursery() as nursery:
+        daemon.signal(signal.SIGSTOP)
+        for call in [handle.getinfo] * 50 + [handle.next_event] * 3:
+            nursery.start_soon(_record_failure_time, call, failure_times)
+        await trio.testing.wait_all_tasks_blocked()
+        killed_at = time.perf_counter()
+        daemon.signal(signal.SIGKILL)
+    return [failed_at - killed_at for failed_at in failure_times]
 
 
 async def _record_failure_time(call: Callable[[], Awaitable[Any]], times: list[float]) -> None:
-    with contextlib.suppress(Library):
+    """Ignore a call that succeeds, because the daemon has responded before SIGSTOP took effect."""
+    try:
         await call()
-    times.append(time.perf_counter())
+    except Library:
+        times.append(time.perf_counter())
 
 
 async def watcher(times: int = 10) -> None:
