@@ -7,8 +7,6 @@ import pytest
 from . import present, public, released
 from .compare import additions, breaks, signatures
 
-pytestmark = pytest.mark.extended
-
 BEFORE = """
 votequorum_ipc.Thing(name, size=...)
 await votequorum_ipc.Thing.close()
@@ -18,12 +16,14 @@ votequorum-ipc status, not quorate: exit 2
 EXTENDED = BEFORE.replace("size=...", "size=..., colour=...") + "votequorum_ipc.Other\n"
 
 
+@pytest.mark.slow
 def test_no_breaking_changes():
     assert sorted(breaks(released(), present())) == [], (
         "these changes break the released interface; restore each item, or keep its old name as an alias"
     )
 
 
+@pytest.mark.extended
 def test_public_items_are_recorded():
     """Event streams are exempt, because it depends on timing which events they contain."""
     streams = ("json monitor", "json qdevice run")
