@@ -4,5 +4,5 @@
 - `corosync_responses` takes the healthy responses of corosync's services from a simulated cluster.
 - `generic_responses` derives responses from a service's declaration, with values from `healthy_values`.
 - `outgoing` is a message on its way to the client, which a fault can change.
-- `mistakes` finds the handwritten faults that can't do what they say.
+- `faults` finds the faults that a message triggers, and `mistakes` those that can't do what they say.
 """
