@@ -70,15 +70,16 @@ class ClientCheck:
                     running_server(script, self.address, None, patience.idle_timeout, patience.activity_limit)
                 )
                 session = server.session
+                activity = session.activity
                 with _started(command, stdout, stderr, run) as process:
                     returncode = wait_for_exit(process, timeout)
-                    longest_pause = max(session.longest_pause, session.idle_time())
+                    longest_pause = max(activity.longest_pause, activity.idle_time())
                     activity_limit = math.inf
                     if returncode is None and may_cut_short:
                         if session.connections and longest_pause > IDLE_TIMEOUT:
                             # A client that polls, or handles events, until corosync stops is not hung.
                             listening.close()
-                            longest_pause = session.longest_pause
+                            longest_pause = activity.longest_pause
                             activity_limit = session.activity_at_new_message
                             returncode = wait_for_exit(process, run.timeout)
                         elif timeout < run.timeout:
@@ -95,7 +96,7 @@ class ClientCheck:
             elif not server.connections:
                 description = f"{describe_exit(returncode)} without connecting to {self.address}"
                 was_tested = False
-            elif is_healthy_run and not session.activity:
+            elif is_healthy_run and not activity.count:
                 description = f"{describe_exit(returncode)} without sending libqb's handshake"
                 was_tested = False
             else:
