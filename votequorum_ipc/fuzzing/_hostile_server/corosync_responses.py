@@ -25,7 +25,7 @@ from ...strategies import Happening
 from ...strategies.actions import Changes
 from ...types import TransportName, ValueType
 from ...wire import Kind, Layout, ServiceMessages, cmap, service_messages
-from .generic_responses import Responder, zeros
+from .generic_responses import Disconnect, Responder, zeros
 from .outgoing import Outgoing
 
 _NODEID: Final = 1
@@ -106,7 +106,7 @@ class SimulatedResponder(Responder):
         self, data: bytes, request: Layout | None, expected: Layout | None, changes: Changes
     ) -> list[Outgoing]:
         if self._inbox.closed:
-            raise BrokenPipeError
+            raise Disconnect
         self._remember(data, request)
         if request is cmap.GET and "value_len" in self._request_fields:
             changes = self._store_value(changes)

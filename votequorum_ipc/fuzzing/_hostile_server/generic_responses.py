@@ -34,6 +34,10 @@ def zeros(layout: Layout, error: int, id_: int = 0) -> bytes:
     return bytes(header).ljust(layout.least_size, b"\0")
 
 
+class Disconnect(Exception):
+    """The script or the service requires that the connection be closed."""
+
+
 class Responder:
     """Produces the normal responses and events for one connection.
 
@@ -75,6 +79,7 @@ class Responder:
 
         Raises:
             NoValidMessage: If the response should have plausible values, but we can't find valid ones.
+            Disconnect: If the service has closed the connection.
         """
         self._remember(data, request)
         if request is not None and not request.is_answered:
