@@ -12,7 +12,10 @@ import trio.testing
 
 from harness.waiting import DEADLINE
 from votequorum_ipc import CsError, Votequorum, ipc
-from votequorum_ipc.fuzzing._hostile_server.connection import ScriptedServer, Session
+from votequorum_ipc.daemon.handshake import accepted
+from votequorum_ipc.fuzzing._hostile_client.raw_connection import SharedFiles
+from votequorum_ipc.fuzzing._hostile_server.connection import ScriptedServer
+from votequorum_ipc.fuzzing._hostile_server.session import Session
 from votequorum_ipc.fuzzing.attacker import Attacker
 from votequorum_ipc.fuzzing.server import running_server
 from votequorum_ipc.strategies import cases
@@ -71,7 +74,8 @@ async def messages_after(*actions):
 
 
 def shared_word(session, way, part, offset):
-    content = Path(session.connections[0]._files._path(way, part)).read_bytes()
+    response = CONNECTION_RESPONSE.decode(accepted(session.senders[0]._transport))
+    content = Path(SharedFiles(response)._path(way, part)).read_bytes()
     return int.from_bytes(content[offset : offset + 4], sys.byteorder)
 
 

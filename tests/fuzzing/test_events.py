@@ -11,7 +11,8 @@ from harness.waiting import DEADLINE, eventually
 from votequorum_ipc import TrackType
 from votequorum_ipc.addresses import locate
 from votequorum_ipc.blocking import Cmap, Cpg
-from votequorum_ipc.fuzzing._hostile_server.connection import ScriptedServer, Session
+from votequorum_ipc.fuzzing._hostile_server.connection import ScriptedServer
+from votequorum_ipc.fuzzing._hostile_server.session import Session
 from votequorum_ipc.fuzzing.attacker import Attacker
 from votequorum_ipc.fuzzing.server import running_server
 from votequorum_ipc.ipc import connect

@@ -76,7 +76,7 @@ class ClientCheck:
                     longest_pause = max(activity.longest_pause, activity.idle_time())
                     activity_limit = math.inf
                     if returncode is None and may_cut_short:
-                        if session.connections and longest_pause > IDLE_TIMEOUT:
+                        if session.senders and longest_pause > IDLE_TIMEOUT:
                             # A client that polls, or handles events, until corosync stops is not hung.
                             listening.close()
                             longest_pause = activity.longest_pause

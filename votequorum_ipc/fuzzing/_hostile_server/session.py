@@ -1,0 +1,77 @@
+"""The state that all connections to a hostile server share.
+
+A correct client may wait for an event without sending another request. So `send_events` must follow
+everything that can cause an event on any connection, and `retry_events` must run as long as the server does.
+"""
+
+from __future__ import annotations
+
+import collections
+import math
+from typing import Final
+
+import trio
+
+from ...strategies import ServerScript
+from .activity import IDLE_TIMEOUT, Activity
+from .corosync_responses import SimulatedNode
+from .events import EventSender
+from .faults import Effects, effects_on
+from .outgoing import Outgoing
+
+_MIN_BACKOFF: Final = 0.001
+_MAX_BACKOFF: Final = IDLE_TIMEOUT / 4
+"""A client that waits for the next retry must not seem idle."""
+
+
+class Session:
+    """One run of a server.
+
+    Args:
+        script: The script to follow.
+        activity_limit: The `limit` of `Activity`.
+    """
+
+    def __init__(self, script: ServerScript, activity_limit: float = math.inf) -> None:
+        self.node = SimulatedNode(script.nodes, script.transport)
+        self.senders: list[EventSender] = []
+        """One for each connection that has completed its handshake and is still open."""
+        self.used_services: set[str] = set()
+        self.sent: list[Outgoing] = []
+        """The responses and events of all connections, in the order in which they were sent."""
+        self.activity = Activity(activity_limit)
+        self.activity_at_new_message = 0
+        """The activity's count when we last sent a message that we had not sent before."""
+        self._needs_retry = trio.Event()
+        self._faults = script.faults
+        self._counts: collections.Counter[tuple[str, str]] = collections.Counter()
+
+    def trigger_faults(self, service: str, message: str) -> Effects:
+        """Count a message that is about to be sent, and return the effects of the faults that it triggers."""
+        number = self._counts[service, message]
+        self._counts[service, message] += 1
+        if number == 0:
+            self.activity_at_new_message = self.activity.count
+        return effects_on(service, message, number, self._faults)
+
+    def send_events(self) -> None:
+        """Send the pending events of all connections. One client can cause events for any other."""
+        for sender in self.senders:
+            sender.send_pending()
+        if self._backlog():
+            self._needs_retry.set()
+
+    async def retry_events(self) -> None:
+        """Keep sending the events that didn't fit. A transport doesn't report when it has space again."""
+        while True:
+            await self._needs_retry.wait()
+            backoff = _MIN_BACKOFF
+            while backlog := self._backlog():
+                await trio.sleep(backoff)
+                for sender in self.senders:
+                    sender.flush()
+                backoff = _MIN_BACKOFF if self._backlog() < backlog else min(2 * backoff, _MAX_BACKOFF)
+            self._needs_retry = trio.Event()
+
+    def _backlog(self) -> int:
+        return sum(sender.backlog for sender in self.senders)
