@@ -1,7 +1,6 @@
 """The parts of `server`, the server that tests a client.
 
-- `connection` serves one client, and applies the script's actions and faults.
-- `events` sends a connection's events.
+- `connection` serves one client. It uses `handshake`, and then `requests` and `events`.
 - `session` is the state that the connections share. Its `activity` decides when a client is idle.
 - `corosync_responses` takes the healthy responses of corosync's services from a simulated cluster.
 - `generic_responses` derives responses from a service's declaration, with values from `healthy_values`.
