@@ -134,13 +134,13 @@ class ServerCheck:
             server = ServerInspector(self.command, process, output, run)
             wait_for_exit(process, self.start_delay)
             before = held_resources(process.pid) if check_leaks else None
-            verdict = sender.attack()
-            if verdict == SERVED and before is not None:
+            delivery = sender.attack()
+            if delivery.verdict == SERVED and before is not None:
 
                 def repeat() -> bool:
-                    nonlocal verdict
-                    verdict = sender.attack()
-                    return verdict == SERVED
+                    nonlocal delivery
+                    delivery = sender.attack_again(delivery)
+                    return delivery.verdict == SERVED
 
                 if leak := find_leak(process.pid, before, repeat, run.timeout):
                     run.timed_out = True
@@ -149,16 +149,16 @@ class ServerCheck:
                         f"leaks with each attack: {amounts}", kind=", ".join(sorted(leak))
                     )
                     return replace(
-                        leaking, is_leak=True, needs_confirmation=sender.has_repeated_deferred_steps
+                        leaking, is_leak=True, needs_confirmation=delivery.has_repeated_deferred_steps
                     )
-            failure = server.inspect() if verdict == SERVED else server.diagnose(verdict)
+            failure = server.inspect() if delivery.verdict == SERVED else server.diagnose(delivery.verdict)
             if failure is None and self.check_shutdown:
                 failure = server.stop()
 
-        if failure is None or sender.count <= 1:
+        if failure is None or delivery.times_sent <= 1:
             return failure
         return replace(
             failure,
-            description=f"{failure.description} after the steps were sent {sender.count} times",
+            description=f"{failure.description} after the steps were sent {delivery.times_sent} times",
             needs_confirmation=True,
         )

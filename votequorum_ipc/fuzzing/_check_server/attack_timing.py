@@ -5,13 +5,13 @@ from __future__ import annotations
 import enum
 import time
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, replace
 from typing import Final
 
 from ...strategies.steps import HONEST_SIZE, Connect, Step
 from .._programs.memory import Startup
 from .._shrinking.time_limits import Run
-from ..attacker import SERVED, Attacker, Verdict, attack_with, probe_once, wait_until_ready
+from ..attacker import SERVED, Attacker, attack_with, probe_once, wait_until_ready
 
 _START_DELAY: Final = 0.05
 """Seconds to allow for a start that is so short that a probe can miss it."""
@@ -29,9 +29,34 @@ class Timing(enum.Enum):
     """Immediately, and again when the server is ready if it has deferred a client."""
 
 
-@dataclass
+@dataclass(frozen=True)
+class Delivery:
+    """The result of sending the steps to one server."""
+
+    verdict: str
+    """What has happened to the well-behaved client."""
+    times_sent: int
+    """How often the steps have reached the server. They haven't if it refused all their connections."""
+    has_repeated_deferred_steps: bool = False
+    """Whether the steps were sent again because the server seemed to be starting."""
+
+    @property
+    def has_tested_nothing(self) -> bool:
+        """Whether the server works, but the steps have yet to reach it."""
+        return self.verdict == SERVED and not self.times_sent
+
+    def followed_by(self, later: Delivery) -> Delivery:
+        """Return the total of two deliveries, with the later verdict."""
+        return Delivery(
+            later.verdict,
+            self.times_sent + later.times_sent,
+            self.has_repeated_deferred_steps or later.has_repeated_deferred_steps,
+        )
+
+
+@dataclass(frozen=True)
 class Sender:
-    """Sends the same steps to one server, and records how often they have reached it."""
+    """Sends the same steps to one server, and records in `startup` how the server starts."""
 
     address: str
     steps: Sequence[Step]
@@ -40,53 +65,68 @@ class Sender:
     start_timeout: float
     run: Run
     startup: Startup
-    count: int = field(default=0, init=False)
-    has_repeated_deferred_steps: bool = field(default=False, init=False)
 
-    def attack(self) -> str:
+    def attack(self) -> Delivery:
         """Like `fuzzing.attack`, but wait for a server that is starting."""
         __tracebackhide__ = True
-        if self.timing is Timing.WHEN_READY:
-            return self._probe_and_send()
-        if self.timing is Timing.AFTER_DELAY:
-            time.sleep(_START_DELAY)
+        match self.timing:
+            case Timing.AFTER_DELAY:
+                return self._send_after_delay()
+            case Timing.WHEN_READY:
+                return self._send_when_ready()
+            case Timing.AGAIN_IF_DEFERRED:
+                return self._send_again_if_deferred()
 
-        verdict, is_refused = self._send(self.start_timeout)
-        may_be_starting = self.timing is Timing.AGAIN_IF_DEFERRED or self.startup.is_slow
-        is_deferred = verdict.is_premature and may_be_starting and not self.startup.always_defers_probe
-        text = self._wait() if is_deferred else verdict.text
-        if text != SERVED:
-            return text
-        if is_refused:
-            return self._send_to_ready_server()
-        if is_deferred and self.timing is Timing.AGAIN_IF_DEFERRED:
-            self.has_repeated_deferred_steps = True
-            return self._send_to_ready_server()
-        return SERVED
-
-    def _probe_and_send(self) -> str:
+    def attack_again(self, first: Delivery) -> Delivery:
+        """Repeat an attack on the same server, and return the total of both."""
         __tracebackhide__ = True
-        if self.count:
+        if self.timing is Timing.WHEN_READY and first.times_sent:
+            return first.followed_by(self._send_to_ready_server())
+        return first.followed_by(self.attack())
+
+    def _send_after_delay(self) -> Delivery:
+        __tracebackhide__ = True
+        time.sleep(_START_DELAY)
+        delivery, is_deferred = self._send(self.start_timeout)
+        if is_deferred and self.startup.is_slow:
+            delivery = replace(delivery, verdict=self._wait())
+        if delivery.has_tested_nothing:
             return self._send_to_ready_server()
+        return delivery
+
+    def _send_when_ready(self) -> Delivery:
+        __tracebackhide__ = True
         verdict = probe_once(self.address, self.steps, self.start_timeout, self.probe)
         if verdict.is_premature:
             self.startup.is_slow = True
             verdict = wait_until_ready(self.address, self.steps, self.start_timeout, self.probe)
         if verdict.text != SERVED or not self.startup.is_slow:
-            return verdict.text
+            return Delivery(verdict.text, times_sent=0)
         return self._send_to_ready_server()
 
-    def _send_to_ready_server(self) -> str:
+    def _send_again_if_deferred(self) -> Delivery:
         __tracebackhide__ = True
-        verdict, is_refused = self._send(start_timeout=0.0)
-        if verdict.text != SERVED or not is_refused:
-            return verdict.text
-        raise RuntimeError(
-            f"the server at {self.address} refused every connection of the attack, so nothing was tested"
-        )
+        delivery, is_deferred = self._send(self.start_timeout)
+        if is_deferred:
+            delivery = replace(delivery, verdict=self._wait())
+        if delivery.has_tested_nothing:
+            return self._send_to_ready_server()
+        if is_deferred and delivery.verdict == SERVED:
+            total = delivery.followed_by(self._send_to_ready_server())
+            return replace(total, has_repeated_deferred_steps=True)
+        return delivery
 
-    def _send(self, start_timeout: float) -> tuple[Verdict, bool]:
-        """Return the verdict, and whether the server has refused all the connections of the steps."""
+    def _send_to_ready_server(self) -> Delivery:
+        __tracebackhide__ = True
+        delivery, _ = self._send(start_timeout=0.0)
+        if delivery.has_tested_nothing:
+            raise RuntimeError(
+                f"the server at {self.address} refused every connection of the attack, so nothing was tested"
+            )
+        return delivery
+
+    def _send(self, start_timeout: float) -> tuple[Delivery, bool]:
+        """Send the steps once. Also return whether the server has deferred a client, and waiting may help."""
         attacker = Attacker(self.address, step_timeout=self.run.timeout, start_timeout=start_timeout)
         verdict = attack_with(attacker, self.address, self.steps, self.run.timeout, self.probe)
         # A correct server may refuse an unusual buffer size.
@@ -94,9 +134,8 @@ class Sender:
             isinstance(step, Connect) and step.max_msg_size == HONEST_SIZE for step in self.steps
         )
         is_refused = must_connect and not attacker.connection_count
-        if not is_refused:
-            self.count += 1
-        return verdict, is_refused
+        is_deferred = verdict.is_premature and not self.startup.always_defers_probe
+        return Delivery(verdict.text, times_sent=0 if is_refused else 1), is_deferred
 
     def _wait(self) -> str:
         """Wait until the server is ready, and return what has happened to the well-behaved client."""
