@@ -194,7 +194,7 @@ class VirtualLoop(trio.abc.Instrument):
         return True
 
     def _give_up_on_threads(self) -> NoReturn:
-        names = ", ".join(repr(thread.name) for thread in self._threads.working())
+        names = ", ".join(repr(stack.thread.name) for stack in self._threads.working())
         self._threads.ignore_working()
         raise RuntimeError(
             f"virtual time has waited {_MAX_THREAD_TIME} s for threads that keep working, sleeping or "
