@@ -1,6 +1,7 @@
 """Differences in how corosync releases parse corosync.conf.
 
-Apart from the differences listed here, all releases behave like 3.1.7.
+Apart from the differences listed here, we apply the rules of 3.1.7 to every release. That includes the
+default token timeout of 3000 ms, although it was 1000 ms before 3.1.0.
 
 Based on exec/coroparse.c and exec/totemconfig.c of 3.1.7, 3.1.10 and the main branch as of August 2026.
 """
