@@ -23,6 +23,9 @@ from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
         (conf(3).replace("nodeid: 2", "quorum_votes: 3\n        nodeid: 2"), ["votes of node 2", "quorum"]),
         (conf(3).replace("10.0.0.2", "10.0.0.9"), ["addresses of node 2"]),
         (conf(3, "wait_for_all: 1"), ["quorum.wait_for_all"]),
+        (conf(3, "expected_votes: 1"), ["quorum.expected_votes"]),
+        (conf(3, "expected_votes: 3"), []),
+        (conf(3, "expected_votes: 5"), ["quorum"]),
         (conf(3).replace("version: 2", "version: 2\n    token: 5000"), ["totem.token"]),
         (with_totem(conf(3), *interface(0, "mcastport: 5500")), ["totem.interface.0.mcastport"]),
         (with_totem(conf(3), *interface(0, "knet_transport: sctp")), ["totem.interface.0.knet_transport"]),
@@ -38,6 +41,34 @@ from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 def test_config_mismatch_between_nodes_is_reported(other: str, what: list[str]) -> None:
     """Logging options and explicitly written defaults do not count as differences."""
     files = {"a": parse_corosync_conf(conf(3)), "b": parse_corosync_conf(other)}
+    assert [one.subject for one in differences(files)] == what
+
+
+NAMED = conf(3).replace("ring0", "name: n\nring1")
+EAGER_PAIR = ("two_node: 1", "wait_for_all: 0")
+DEVICE = ("device {", "model: net", "votes: 1", "}")
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "what"),
+    [
+        (NAMED, "".join(NAMED.rsplit("name: n", 1)), ["nodes that can never join"]),
+        (conf(2, *DEVICE), conf(2, "expected_votes: 3", *DEVICE), []),
+        (conf(2, *EAGER_PAIR), conf(2, "expected_votes: 1", *EAGER_PAIR), []),
+        (
+            conf(2, "wait_for_all: 1", *DEVICE),
+            conf(2, "wait_for_all: 1", "expected_votes: 3", *DEVICE),
+            ["quorum.expected_votes"],
+        ),
+        (
+            conf(2, *DEVICE),
+            conf(2, *DEVICE[:-1], "net {", "tls: on", "}", "}"),
+            ["behavior of the quorum device"],
+        ),
+    ],
+)
+def test_files_must_start_alike(first: str, second: str, what: list[str]) -> None:
+    files = {"a": parse_corosync_conf(first), "b": parse_corosync_conf(second)}
     assert [one.subject for one in differences(files)] == what
 
 

@@ -8,12 +8,14 @@ of corosync 3.1.7, and on tests with real clusters.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import chain
 from typing import Final
 
 from ...cluster.corosync_conf import CorosyncConf
+from .descriptions import format_nodeids
+from .qdevice_keys import device_kind
 from .quorum_calculator import HealthyCluster
 from .settings import canonical_address, differing_keys, effective_settings
 
@@ -69,12 +71,49 @@ class Difference:
 
 def differences(files: Mapping[str, CorosyncConf]) -> list[Difference]:
     """Return the relevant differences between the files, most severe first."""
-    found = []
-    for comparison in _compare_nodes(files):
-        if len(set(comparison.values.values())) > 1:
-            found.append(comparison)
-    found.extend(_setting_differences(files))
-    return found
+    found = [*_unequal(_compare_nodes(files)), *_setting_differences(files)]
+    return found or _unequal(_compare_startup(files))
+
+
+def _unequal(comparisons: Iterable[Difference]) -> list[Difference]:
+    return [comparison for comparison in comparisons if len(set(comparison.values.values())) > 1]
+
+
+def _compare_startup(files: Mapping[str, CorosyncConf]) -> Iterator[Difference]:
+    """Compare the remaining inputs of `check`, so that its report on one file applies to all of them.
+
+    These follow from the other settings, so they are only worth reporting if those agree.
+    """
+    if len(set(map(_votes_needed_at_start, files.values()))) > 1:
+        yield Difference(
+            "quorum.expected_votes",
+            {name: str(conf.cluster.expected_votes or "not set") for name, conf in files.items()},
+            "a node that starts while it is isolated uses its own value, "
+            "so a lower value lets it become quorate with fewer votes, which can cause a split brain",
+        )
+    yield Difference(
+        "nodes that can never join",
+        {name: format_nodeids(sorted(conf.absent)) or "none" for name, conf in files.items()},
+        "corosync cannot run on these nodes with that file; check the file alone for the reason",
+    )
+    yield Difference(
+        "behavior of the quorum device",
+        {name: str(device_kind(conf.cluster) or "custom") for name, conf in files.items()},
+        "corosync-qdevice cannot run with some of the files; check each file alone for the reason",
+    )
+
+
+def _votes_needed_at_start(conf: CorosyncConf) -> int:
+    """Return the votes that a node needs for quorum if it starts alone.
+
+    A node expects at least its own votes, so the file matters most to the node with the fewest.
+    """
+    cluster = HealthyCluster(conf.cluster)
+    lightest = min(conf.cluster.nodes, key=lambda node: node.votes)
+    state = cluster.state_after_start((lightest.nodeid,), device_vote=False)
+    if cluster.rules.wait_for_all:
+        return state.db.us.expected_votes
+    return state.quorum
 
 
 def _compare_nodes(files: Mapping[str, CorosyncConf]) -> Iterator[Difference]:

@@ -15,7 +15,7 @@ from ...check import DeviceKind
 from ...check._advice.suggest import Goal
 from ...check.report import BUILT_IN_NAMES, EXIT_PROBLEM
 from ..common import FAILED, address_option
-from .consistency import print_differences
+from .consistency import print_differences, representative
 from .counterexamples import confirm_all, print_counterexample
 from .html import write_page
 from .inputs import load_property, read_file, read_running_cluster
@@ -155,7 +155,7 @@ def _report(options: Options) -> int:
     if options.together:
         if print_differences(inputs, as_json=options.as_json):
             return EXIT_PROBLEM
-        inputs = inputs[:1]
+        inputs = [representative(inputs)]
 
     # Detect all usage errors before the search, which can take minutes.
     properties = [load_property(spec) for spec in options.properties]

@@ -8,6 +8,7 @@ import click
 
 from ...check._configuration.consistency import Difference, differences
 from ...check.report import EXIT_PROBLEM
+from ...cluster import effective_rules
 from ..common import print_json, printable
 from .inputs import Source
 from .text import print_exit_reason
@@ -30,6 +31,14 @@ def print_differences(sources: Sequence[Source], *, as_json: bool) -> bool:
     subjects = ", ".join(difference.subject for difference in found)
     print_exit_reason(EXIT_PROBLEM, f"the files differ in {subjects}")
     return True
+
+
+def representative(sources: Sequence[Source]) -> Source:
+    """Choose which of several consistent files to check, so that their order doesn't affect the result.
+
+    They can still differ in the expected votes that a node starts with. The lowest value is the least safe.
+    """
+    return min(sources, key=lambda source: effective_rules(source.conf.cluster).initial_expected_votes(0))
 
 
 def _difference_json(difference: Difference) -> dict[str, object]:
