@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from votequorum_ipc.check import Bounds, Reachability, Report, Verdict, check
+from votequorum_ipc.check import Bounds, DeviceKind, Property, Reachability, Report, Stopped, Verdict, check
 from votequorum_ipc.check._configuration.quorum_calculator import HealthyCluster
 from votequorum_ipc.check.properties import FLAPPING
 from votequorum_ipc.check.report_json import report_json
@@ -76,3 +76,16 @@ def test_quorum_can_flap_with_wait_for_all() -> None:
     flapping = verdict(check(ClusterConfig.of(3, wait_for_all=True)), "flapping")
     assert flapping.outcome is Reachability.HAPPENS
     assert "sends its state first" in flapping.text
+
+
+def test_stop_below_fault_limit_exits_3() -> None:
+    config = ClusterConfig.of(3, device=DeviceConfig(votes=1))
+    report = check(config, device=DeviceKind.LMS, bounds=Bounds(faults=5, states=120))
+    assert (report.effort.faults, report.exit_code) == (1, 3)
+
+
+def test_giving_up_below_fault_limit_exits_3(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("votequorum_ipc.check.search._EXTRA_STATES", 1)
+    always = Property("always", "", lambda _: "always")
+    report = check(ClusterConfig.of(3, wait_for_all=True), properties=[always], bounds=Bounds(faults=5))
+    assert (report.effort.stopped, report.exit_code_accepting(["always"])) == (Stopped.ENOUGH, 3)

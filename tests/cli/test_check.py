@@ -332,3 +332,11 @@ def test_oversized_config_is_rejected() -> None:
     result = run("/dev/zero")
     assert result.exit_code == 1
     assert "the limit is 16 MiB" in result.stderr
+
+
+def test_search_continues_after_accepted_problem(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("votequorum_ipc.check.search._EXTRA_STATES", 0)
+    monkeypatch.setattr("votequorum_ipc.check.search._EXTRA_FACTOR", 0)
+    file = write(tmp_path, conf(3, "two_node: 1"))
+    result = run("--json", "--no-remedies", "--faults", "1", "--accept", "split brain", file)
+    assert (result.exit_code, first_report(result)["effort"]["faults"]) == (0, 1)

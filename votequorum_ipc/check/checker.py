@@ -223,18 +223,18 @@ def _search_verdict(prop: Property, search: Search) -> Verdict:
         outcome = Reachability.CANNOT_HAPPEN
         text = "every sequence of failures and recoveries was checked"
     elif search.stopped in (Stopped.COMPLETE, Stopped.ENOUGH):
-        outcome = Reachability.NOT_WITHIN
+        # With a fault limit, `NOT_WITHIN` promises that the search has reached that limit.
+        is_cut_short = search.stopped is Stopped.ENOUGH and search.bounds.faults is not None
+        outcome = Reachability.UNSETTLED if is_cut_short else Reachability.NOT_WITHIN
         text = "no example was found, but the check does not cover every case"
     elif faults is None:
         outcome = Reachability.UNSETTLED
         text = f"the check did not finish: {describe_stop(search.stopped)}"
     else:
-        if search.bounds.faults is None:
-            outcome = Reachability.UNSETTLED
-        else:
-            outcome = Reachability.NOT_WITHIN
+        outcome = Reachability.NOT_WITHIN
         text = f"no example was found with up to {pluralize(faults, 'failure')}"
         if search.stopped is not Stopped.FAULTS:
+            outcome = Reachability.UNSETTLED
             text += f"; the check did not finish: {describe_stop(search.stopped)}"
     return _verdict(prop, outcome, text, omitted=omitted)
 

@@ -63,6 +63,9 @@ class Stopped(enum.StrEnum):
 class Bounds:
     """Limits for a search. None means unlimited.
 
+    After it has found one counterexample, a search only spends a limited effort on the other properties
+    (`Stopped.ENOUGH`). If you set both `faults` and `states`, it continues until it reaches a limit.
+
     Attributes:
         faults: The maximum number of faults in a scenario.
         states: The maximum number of states.
@@ -230,7 +233,8 @@ class Search:
             is_optimal = next_cost >= max(finding.cost for finding in self.found.values())
             if is_optimal or self._expanded > 2 * self._expanded_at_last_finding:
                 return Stopped.SETTLED
-        if self.found and self._expanded > _EXTRA_STATES + _EXTRA_FACTOR * self._expanded_at_last_finding:
+        may_give_up = self.found and (self.bounds.faults is None or self.bounds.states is None)
+        if may_give_up and self._expanded > _EXTRA_STATES + _EXTRA_FACTOR * self._expanded_at_last_finding:
             return Stopped.ENOUGH
         if self.bounds.states is not None and self.seen > self.bounds.states:
             return Stopped.STATES

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import sys
 import time
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final
 
 import click
@@ -154,15 +156,7 @@ def _check(
     source: Source, properties: Sequence[Property], options: Options, seconds: float, find_remedies: bool
 ) -> Report:
     deadline = time.monotonic() + seconds
-    report = check(
-        source.conf.cluster,
-        device=_device(source, options),
-        bounds=Bounds(faults=options.faults, seconds=seconds * _SEARCH_SHARE),
-        properties=properties,
-        operator=options.operator,
-        progress=ProgressPrinter(),
-        absent=source.conf.absent,
-    )
+    report = _search(source, properties, options, seconds * _SEARCH_SHARE)
     show_status("")
     if not find_remedies or report.effort.stopped is Stopped.INTERRUPTED:
         return report
@@ -173,3 +167,26 @@ def _check(
         total_seconds=deadline - time.monotonic(),
         absent=source.conf.absent,
     )
+
+
+def _search(source: Source, properties: Sequence[Property], options: Options, seconds: float) -> Report:
+    """Run the checker. Repeat a search that gave up below `--faults`, if the exit status is still open."""
+    deadline = time.monotonic() + seconds
+    check_source = partial(
+        check,
+        source.conf.cluster,
+        device=_device(source, options),
+        properties=properties,
+        operator=options.operator,
+        absent=source.conf.absent,
+    )
+    report = check_source(bounds=Bounds(faults=options.faults, seconds=seconds), progress=ProgressPrinter())
+    if options.faults is None or report.effort.stopped is not Stopped.ENOUGH:
+        return report
+    # A plan also accepts the problems of its old file.
+    if not options.old_file and report.exit_code_accepting(options.accepted) != EXIT_INCONCLUSIVE:
+        return report
+    # With a state limit, the search doesn't give up.
+    bounds = Bounds(faults=options.faults, states=sys.maxsize, seconds=deadline - time.monotonic())
+    repeated = check_source(bounds=bounds, progress=ProgressPrinter())
+    return max(repeated, report, key=lambda result: result.effort.states)
