@@ -258,3 +258,14 @@ def test_lms_algorithm_allows_split_brain() -> None:
     """The lms algorithm of corosync-qnetd can vote for two partitions."""
     one = verdict(check(ClusterConfig.of(3, device=DeviceConfig()), device=DeviceKind.LMS), "split brain")
     assert one.outcome is Reachability.HAPPENS
+
+
+@pytest.mark.parametrize("kind", DeviceKind)
+def test_device_may_be_a_string(kind: DeviceKind) -> None:
+    config = ClusterConfig.of(2, device=DeviceConfig(votes=1))
+    assert check(config, device=kind.value).verdicts == check(config, device=kind).verdicts
+
+
+def test_unknown_device_is_rejected() -> None:
+    with pytest.raises(ValueError, match="carless"):
+        check(ClusterConfig.of(2, device=DeviceConfig(votes=1)), device="carless")

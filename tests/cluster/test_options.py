@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import Any
 
+import pytest
 from hypothesis import given
 
-from votequorum_ipc.cluster import ClusterConfig
+from votequorum_ipc.cluster import ClusterConfig, ConfigurationError, TieBreaker
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 from votequorum_ipc.cluster.options import quorum_lines
 from votequorum_ipc.strategies import cluster_configs
@@ -22,3 +24,25 @@ def test_quorum_options_round_trip(config: ClusterConfig) -> None:
     nodes = tuple(replace(node, addresses=()) for node in conf.cluster.nodes)
     assert replace(conf.cluster, nodes=nodes) == config
     assert conf.warnings == ()
+
+
+@pytest.mark.parametrize(
+    ("value", "expected"),
+    [
+        (True, TieBreaker.LOWEST),
+        ("1", TieBreaker.LOWEST),
+        ("0", TieBreaker.NONE),
+        ("none", TieBreaker.NONE),
+        ("highest", TieBreaker.HIGHEST),
+        ("2 3", (2, 3)),
+    ],
+)
+def test_tie_breaker_spelled_as_in_file(value: Any, expected: object) -> None:
+    config = replace(ClusterConfig.of(4), auto_tie_breaker=value)
+    assert repr(config.auto_tie_breaker) == repr(expected)
+
+
+@pytest.mark.parametrize("value", ["first", "2,3"])
+def test_unknown_tie_breaker_is_rejected(value: str) -> None:
+    with pytest.raises(ConfigurationError, match=f"got '{value}'"):
+        ClusterConfig.of(4, auto_tie_breaker=value)

@@ -82,7 +82,7 @@ def check(
 
     Raises:
         ConfigurationError: If the configuration does not enable votequorum, or votequorum rejects it.
-        ValueError: If a custom property has the same name as a built-in property.
+        ValueError: If `device` is unknown, or a custom property has the same name as a built-in property.
     """
     started = time.monotonic()
     bounds = bounds or Bounds()

@@ -114,6 +114,7 @@ class DeviceModel:
             entry = config.file_keys.get(f"quorum.device.net.{name}")
             return default if entry is None else str(entry.value)
 
+        kind = DeviceKind(kind)  # A string equals its member, but we compare by identity.
         if kind is DeviceKind.TWO_NODE_LMS and len(config.nodes) != 2:
             kind = DeviceKind.NONE
         configured = setting("tie_breaker", "lowest")

@@ -11,7 +11,7 @@ from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
 from .._util.pickling import restore_with_defaults
-from ..types import TieBreaker, TypedValue, ValueType
+from ..types import TieBreaker, TypedValue, ValueType, parse_tie_breaker
 
 PROVIDER = "corosync_votequorum"
 """The only valid value of `quorum.provider`."""
@@ -128,7 +128,8 @@ class ClusterConfig:
         expected_votes: The expected votes. The default is the sum of the nodes' votes.
         wait_for_all: Defaults to the value of `two_node`.
         last_man_standing_window: How long to wait before lowering the expected votes, in milliseconds.
-        auto_tie_breaker: A `TieBreaker`, or node ids in order of precedence.
+        auto_tie_breaker: A `TieBreaker`, or node ids in order of precedence. The spellings of corosync.conf,
+            such as 1, "highest" or "2 3", are converted. An unknown string raises `ConfigurationError`.
         device: The quorum device, if there is one.
         cluster_name: `totem.cluster_name`.
         provider: The quorum provider. With "", votequorum is not loaded and every node is always quorate.
@@ -156,6 +157,10 @@ class ClusterConfig:
     file_keys: Mapping[str, TypedValue] = field(default_factory=dict, compare=False, repr=False)
     token: int | None = None
 
+    def __post_init__(self) -> None:
+        if not isinstance(self.auto_tie_breaker, TieBreaker):
+            object.__setattr__(self, "auto_tie_breaker", _tie_breaker(self.auto_tie_breaker))
+
     @classmethod
     def of(cls, nodes: int | Iterable[int], **options: Any) -> ClusterConfig:
         """Create a configuration in which every node has one vote.
@@ -177,9 +182,6 @@ class ClusterConfig:
         for name in options:
             if name not in known:
                 raise TypeError(f"unknown option {name!r}; the cluster's options are {', '.join(known)}")
-        if options.get("auto_tie_breaker") in (0, 1):
-            # Like the other flags, this one is 0 or 1 in corosync.conf, where 1 selects the lowest node.
-            options["auto_tie_breaker"] = TieBreaker(options["auto_tie_breaker"])
         return cls(nodes=tuple(NodeConfig(nodeid) for nodeid in nodes), **options)
 
     @property
@@ -197,6 +199,17 @@ class ClusterConfig:
             if node.nodeid == nodeid:
                 return node
         raise KeyError(nodeid)
+
+
+def _tie_breaker(value: Any) -> Any:
+    """Convert the spellings of corosync.conf, which would otherwise be taken for a list of node ids."""
+    if value in (0, 1, "0", "1"):
+        return TieBreaker(int(value))  # 1 selects the lowest node.
+    if not isinstance(value, str):
+        return value
+    if value in ("none", "lowest", "highest") or all(map(str.isdecimal, value.split())):
+        return parse_tie_breaker(True, value)
+    raise ConfigurationError(f"auto_tie_breaker must be lowest, highest or node ids, got {value!r}")
 
 
 # Before Python 3.11.4, `dataclass(slots=True)` replaces a `__setstate__` that the class defines.
