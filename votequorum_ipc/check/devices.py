@@ -65,8 +65,7 @@ _QNETD_KINDS: Final = (DeviceKind.FFSPLIT, DeviceKind.LMS, DeviceKind.TWO_NODE_L
 
 def totem_timeouts(config: ClusterConfig) -> dict[str, int]:
     """Return the effective settings of the totem section."""
-    # `file_keys()` drops the file's totem section if a remedy or a plan has changed a quorum option.
-    return totem_settings({**config.file_keys, **file_keys(config)}, len(config.nodes))
+    return totem_settings(file_keys(config), len(config.nodes))
 
 
 def qnetd_timing(config: ClusterConfig, kind: DeviceKind | None) -> QnetdTiming | None:

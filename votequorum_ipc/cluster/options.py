@@ -32,6 +32,7 @@ KEYS_AT_START: Final = frozenset(
 )
 """The keys that votequorum reads only at startup. They are read-only in cmap."""
 
+_NODE_KEY: Final = re.compile(r"nodelist\.node\.([0-9]+)\.(nodeid|name|quorum_votes|ring[0-9]_addr)")
 _NODEID_KEY: Final = re.compile(r"nodelist\.node\.([0-9]+)\.nodeid")
 
 QuorumKeys = dict[str, TypedValue]
@@ -68,23 +69,44 @@ def _option_keys(prefix: str, options: tuple[Option, ...], section: object) -> Q
 def file_keys(config: ClusterConfig) -> QuorumKeys:
     """Return the cmap keys that a corosync.conf with this configuration would set.
 
-    If the configuration was read from a file and its quorum settings have not changed since, we return that
-    file's keys. Otherwise we generate the keys from the configuration.
+    If the configuration was read from a file, we start from that file's keys, and only replace the parts that
+    have changed since: the quorum options, the cluster name, the node list or the token timeout.
     """
-    values = {name: value for name, (_, value) in config.file_keys.items()}
-    if values and replace(config, **quorum_settings(values)) == config:
-        keys = dict(config.file_keys)
-    else:
-        keys = _generate_keys(config)
+    keys = dict(config.file_keys)
+    values = {name: value for name, (_, value) in keys.items()}
+    if not values or replace(config, **quorum_settings(values)) != config:
+        keys = {name: typed for name, typed in keys.items() if name not in KEY_TYPES}
+        if config.device is None:
+            keys = _without_prefix(keys, "quorum.device.")
+        keys |= quorum_keys(config)
+    if config.cluster_name:
+        keys["totem.cluster_name"] = TypedValue(ValueType.STRING, config.cluster_name)
+    elif values.get("totem.cluster_name"):
+        del keys["totem.cluster_name"]
+    node_keys = _node_keys(config)
+    if not values or _listed_nodes(keys) != _listed_nodes(node_keys):
+        keys = _without_prefix(keys, "nodelist.node.") | node_keys
     if config.token is not None:
         keys["totem.token"] = TypedValue(ValueType.UINT32, config.token)
     return keys
 
 
-def _generate_keys(config: ClusterConfig) -> QuorumKeys:
-    keys = quorum_keys(config)
-    if config.cluster_name:
-        keys["totem.cluster_name"] = TypedValue(ValueType.STRING, config.cluster_name)
+def _without_prefix(keys: QuorumKeys, prefix: str) -> QuorumKeys:
+    return {name: typed for name, typed in keys.items() if not name.startswith(prefix)}
+
+
+def _listed_nodes(keys: QuorumKeys) -> list[dict[str, Value]]:
+    """Return the settings of each node that a `NodeConfig` holds, including the defaults."""
+    nodes: dict[int, dict[str, Value]] = {}
+    for name, (_, value) in keys.items():
+        if match := _NODE_KEY.fullmatch(name):
+            node = nodes.setdefault(int(match[1]), {"name": "", "quorum_votes": 1})
+            node[match[2]] = value
+    return [nodes[number] for number in sorted(nodes)]
+
+
+def _node_keys(config: ClusterConfig) -> QuorumKeys:
+    keys = {}
     for index, node in enumerate(config.nodes):
         prefix = f"nodelist.node.{index}"
         for link, address in node.links.items():
