@@ -8,7 +8,7 @@ from votequorum_ipc.check import check
 from votequorum_ipc.check._advice.remedies import with_remedies
 from votequorum_ipc.check._configuration.qdevice_keys import device_kind
 from votequorum_ipc.check.report import Remedy
-from votequorum_ipc.cluster import ClusterConfig, DeviceConfig
+from votequorum_ipc.cluster import ClusterConfig, DeviceConfig, NodeConfig
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 
 from .configurations import conf
@@ -42,3 +42,9 @@ def test_remedy_removes_expected_votes_tracking() -> None:
     [bad] = with_remedies(check(config), seconds=5, total_seconds=0).bad
     text = f"remove expected_votes_tracking and set expected_votes: 4 {UPDATE}"
     assert bad.remedies[0] == Remedy(text, still_bad=())
+
+
+def test_ffsplit_is_no_remedy_for_heavy_nodes() -> None:
+    config = ClusterConfig((NodeConfig(1, votes=2), NodeConfig(2, votes=2)))
+    [bad] = with_remedies(check(config), seconds=5).bad
+    assert not bad.remedies

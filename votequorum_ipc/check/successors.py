@@ -245,9 +245,16 @@ class Successors:
     def _expected_votes_changes(self, current: _Transitions) -> Iterator[Move]:
         for index, partition in enumerate(current.state.parts):
             for nodeid, *_ in self.symmetry.interchangeable(partition):
-                for votes in range(1, self._node_count + 1):
+                for votes in self._expected_votes_choices(partition, nodeid):
                     after = current.apply(index, set_expected, nodeid, votes)
                     yield Move(after, 0, events.ExpectedVotes(nodeid, votes))
+
+    def _expected_votes_choices(self, partition: Partition, nodeid: int) -> list[int]:
+        """Return the values to try. They include the lowest that votequorum accepts: the votes present."""
+        present = sum(self.cluster.config.node(member).votes for member in partition.members)
+        if nodeid in partition.voted_for:
+            present += self.cluster.rules.device_votes or 0
+        return sorted({*range(1, self._node_count + 1), max(1, present)})
 
 
 class _Transitions:

@@ -43,6 +43,7 @@ def with_remedies(
     processes: int = 1,
     total_seconds: float = inf,
     absent: Collection[int] = (),
+    operator: bool = False,
 ) -> Report:
     """Return a copy of the report with remedies for its problems.
 
@@ -54,13 +55,16 @@ def with_remedies(
         processes: The number of processes that check candidates.
         total_seconds: The approximate overall time limit.
         absent: The ids of nodes on which corosync never starts.
+        operator: Whether the report assumes that an operator might intervene.
     """
     if not report.bad:
         return report
     deadline = time.monotonic() + total_seconds
     remedies: dict[str, list[Remedy]] = {verdict.name: [] for verdict in report.bad}
     candidates = _candidates(report.config, report.device)
-    check_candidate = partial(_check_candidate, seconds=seconds, deadline=deadline, absent=absent)
+    check_candidate = partial(
+        _check_candidate, seconds=seconds, deadline=deadline, absent=absent, operator=operator
+    )
     try:
         for candidate, result in zip(candidates, _map(check_candidate, candidates, processes), strict=True):
             if result is None:
@@ -129,8 +133,8 @@ def _common_changes(config: ClusterConfig) -> Iterator[tuple[str, ClusterConfig]
         yield f"set {feature.key}: 0", _disable(config, feature.key)
     both_disabled = _disable(_disable(config, "auto_tie_breaker"), "last_man_standing")
     yield "set auto_tie_breaker: 0 and last_man_standing: 0", both_disabled
-    # ffsplit only helps with an even number of nodes.
-    if len(config.nodes) % 2 == 0:
+    # ffsplit only helps with an even number of nodes, and corosync-qdevice requires one vote for each.
+    if len(config.nodes) % 2 == 0 and all(node.votes == 1 for node in config.nodes):
         yield _use_ffsplit(config)
 
 
@@ -166,13 +170,15 @@ def _lacks_wait_for_all(config: ClusterConfig) -> bool:
 
 
 def _check_candidate(
-    candidate: _Candidate, seconds: float, deadline: float, absent: Collection[int]
+    candidate: _Candidate, seconds: float, deadline: float, absent: Collection[int], operator: bool
 ) -> Report | None:
     """Check a changed configuration. Return None if votequorum rejects it."""
     seconds = min(seconds, deadline - time.monotonic())
     bounds = Bounds(seconds=max(MIN_SECONDS, seconds))
     try:
-        return check(candidate.config, device=candidate.device, bounds=bounds, absent=absent)
+        return check(
+            candidate.config, device=candidate.device, bounds=bounds, absent=absent, operator=operator
+        )
     except ConfigurationError:
         return None
 

@@ -166,6 +166,7 @@ def _check(
         processes=options.processes,
         total_seconds=deadline - time.monotonic(),
         absent=source.conf.absent,
+        operator=options.operator,
     )
 
 
