@@ -21,3 +21,14 @@ def test_remedy_must_withstand_operator(tmp_path: Path) -> None:
     split_brain = report["verdicts"][0]
     assert split_brain["outcome"] == "HAPPENS"
     assert not any("wait_for_all" in remedy["text"] for remedy in split_brain["remedies"])
+
+
+def test_confirm_skips_operator_steps(tmp_path: Path) -> None:
+    result = run("--operator", "--confirm", "--no-remedies", "--faults", "1", write(tmp_path, conf(3)))
+    assert "split brain: not confirmed: corosync-vqsim has no commands" in result.stdout
+    assert result.exit_code == 2
+
+
+def test_vqsim_script_marks_operator_steps(tmp_path: Path) -> None:
+    output = run("--operator", "--vqsim", "split brain", "--no-remedies", write(tmp_path, conf(2))).stdout
+    assert output.count("# left out:") == output.count("# the operator") == 2

@@ -13,7 +13,7 @@ from itertools import product
 from typing import Final
 
 from ...cluster import ClusterConfig
-from ..events import Window
+from ..events import CancelWaitForAll, ExpectedVotes, Window
 from ..partitions import Side
 from ..scenario import Story, StoryStep
 
@@ -44,6 +44,11 @@ def delay_after(command: str) -> float:
     return 0.0
 
 
+def needs_operator(step: StoryStep) -> bool:
+    """Return whether the step is an operator's action, for which vqsim has no command."""
+    return isinstance(step.event, (CancelWaitForAll, ExpectedVotes))
+
+
 def script(story: Story) -> list[tuple[StoryStep, list[str]]]:
     """Return each step with its vqsim commands. Lines that start with "#" are comments."""
     translator = _Translator()
@@ -60,6 +65,8 @@ class _Translator:
     def translate(self, step: StoryStep) -> Iterator[str]:
         if isinstance(step.event, Window):
             yield _WAIT_FOR_WINDOW
+        if needs_operator(step):
+            yield "# left out: corosync-vqsim has no command for this step, so its result can differ"
         yield from self._stop_nodes(self._running(step.down))
         yield from self._regroup(step.sides)
         yield from self._set_votes(step.voted_for)

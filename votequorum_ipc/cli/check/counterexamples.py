@@ -11,7 +11,7 @@ import click
 from ...check import Reachability, Report, Story, replay
 from ...check._configuration.descriptions import format_nodeids
 from ...check._vqsim.process import run_vqsim, why_unavailable
-from ...check._vqsim.script import script, with_short_timeouts
+from ...check._vqsim.script import needs_operator, script, with_short_timeouts
 from ...check.scenario import depends_on_message_order
 from ...cluster import ClusterConfig
 from .options import Options
@@ -65,6 +65,9 @@ def confirm(config: ClusterConfig, name: str, story: Story) -> bool:
         False if vqsim contradicts the model, and True otherwise. An unexpected result only counts as a
         contradiction if it occurs on every attempt and the counterexample doesn't depend on message order.
     """
+    if any(map(needs_operator, story)):
+        click.echo(f"{name}: not confirmed: corosync-vqsim has no commands for the operator's steps")
+        return True
     if reason := why_unavailable():
         click.echo(f"{name}: not confirmed: {reason}", err=True)
         return True
