@@ -32,3 +32,11 @@ def test_confirm_skips_operator_steps(tmp_path: Path) -> None:
 def test_vqsim_script_marks_operator_steps(tmp_path: Path) -> None:
     output = run("--operator", "--vqsim", "split brain", "--no-remedies", write(tmp_path, conf(2))).stdout
     assert output.count("# left out:") == output.count("# the operator") == 2
+
+
+def test_confirm_keeps_json_valid(tmp_path: Path) -> None:
+    result = run(
+        "--operator", "--confirm", "--json", "--no-remedies", "--faults", "1", write(tmp_path, conf(3))
+    )
+    assert json.loads(result.stdout)
+    assert "not confirmed" in result.stderr

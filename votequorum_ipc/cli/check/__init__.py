@@ -5,6 +5,7 @@ The analysis is in `votequorum_ipc.check`. This module declares the options and 
 
 from __future__ import annotations
 
+import contextlib
 import sys
 from pathlib import Path
 from typing import Any
@@ -172,8 +173,10 @@ def _report(options: Options) -> int:
 
     if options.html and not write_page(results[0], options.html, options.accepted):
         return FAILED
-    if options.confirm and not confirm_all(reports):
-        return FAILED
+    if options.confirm:
+        with contextlib.redirect_stdout(sys.stderr if options.as_json else sys.stdout):
+            if not confirm_all(reports):
+                return FAILED
     status, reason = exit_status(results, options.accepted)
     if not options.as_json and not shows_counterexample:
         print_exit_reason(status, reason)
