@@ -37,6 +37,14 @@ def test_default_config_needs_a_majority_of_nodes(nodes: int) -> None:
     assert found.error == 0
 
 
+@pytest.mark.parametrize("sites", [(), ((1,), (2, 3))])
+@pytest.mark.parametrize(("waits", "expected"), [(False, (1 - DOWN) ** 2), (True, 0)])
+def test_absent_node_never_votes(sites, waits: bool, expected: float) -> None:
+    config = ClusterConfig.of(3, wait_for_all=waits)
+    found = availability(config, FailureProbabilities(node=DOWN), sites=sites, absent=[3])
+    assert found.probability == pytest.approx(expected)
+
+
 def test_quorum_device_counts_as_a_third_node() -> None:
     config = ClusterConfig.of(2, device=DeviceConfig(votes=1))
     found = availability(config, FailureProbabilities(node=DOWN, device=DOWN), device=DeviceKind.FFSPLIT)

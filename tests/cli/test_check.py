@@ -340,3 +340,9 @@ def test_search_continues_after_accepted_problem(tmp_path: Path, monkeypatch: py
     file = write(tmp_path, conf(3, "two_node: 1"))
     result = run("--json", "--no-remedies", "--faults", "1", "--accept", "split brain", file)
     assert (result.exit_code, first_report(result)["effort"]["faults"]) == (0, 1)
+
+
+def test_availability_omits_absent_node(tmp_path: Path) -> None:
+    file = write(tmp_path, conf(3).replace("10.0.0.3", "10.0.0.2"))
+    report = first_report(run("--json", "--no-remedies", "--down", "0.1", file))
+    assert report["availability"]["probability"] == pytest.approx(0.81)

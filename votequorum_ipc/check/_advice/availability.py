@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import random
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache
 from itertools import islice
@@ -122,6 +122,7 @@ class Estimate:
         probabilities: The probability that each component is down.
         device: How the quorum device votes. See `check` for details.
         sites: The node ids at each site.
+        absent: The ids of nodes on which corosync never starts.
 
     Attributes:
         availability: How much of the time the cluster is quorate.
@@ -137,9 +138,10 @@ class Estimate:
         *,
         device: DeviceKind | None = None,
         sites: Sequence[Sequence[int]] = (),
+        absent: Collection[int] = (),
     ) -> None:
         validate_sites(config.nodeids, sites)
-        cluster = HealthyCluster(config, device)
+        cluster = HealthyCluster(config, device, absent)
         self._analysis = FailureAnalysis(cluster)
         self._classes = cluster.node_classes()
         self._has_sites = bool(sites)

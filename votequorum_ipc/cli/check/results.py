@@ -119,7 +119,8 @@ def estimate_availability(source: Source, options: Options) -> Estimate | None:
     probabilities = combine_probabilities(options.down)
     try:
         validate_components(probabilities, config.nodeids, len(options.sites))
-        return Estimate(config, probabilities, device=_device(source, options), sites=options.sites)
+        device = _device(source, options)
+        return Estimate(config, probabilities, device=device, sites=options.sites, absent=source.conf.absent)
     except ValueError as error:
         raise click.UsageError(f"{source.name}: {error}") from None
 
