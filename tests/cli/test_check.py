@@ -346,3 +346,13 @@ def test_availability_omits_absent_node(tmp_path: Path) -> None:
     file = write(tmp_path, conf(3).replace("10.0.0.3", "10.0.0.2"))
     report = first_report(run("--json", "--no-remedies", "--down", "0.1", file))
     assert report["availability"]["probability"] == pytest.approx(0.81)
+
+
+def test_namesakes_are_accepted_separately(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    options = ["--no-remedies", "--accept", "broken", write(tmp_path, conf(3))]
+    for module in ("storage_rules", "web_rules"):
+        (tmp_path / f"{module}.py").write_text("def broken(situation):\n    return 'always'\n")
+        options.append(f"--property={module}:broken")
+    monkeypatch.syspath_prepend(tmp_path)
+    assert run(*options).exit_code == 2
+    assert run(*options, "--accept", "storage_rules:broken").exit_code == 0

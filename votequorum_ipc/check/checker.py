@@ -20,6 +20,7 @@ from ._configuration.descriptions import describe_ignored, describe_rules, name_
 from ._configuration.quorum_calculator import HealthyCluster
 from ._verdicts.caveats import caveat, device_assumption
 from ._verdicts.known_scenarios import try_known_scenarios
+from ._verdicts.node_ids import NodeIdProbe
 from ._verdicts.proofs import ruled_out
 from ._verdicts.qnetd_timeouts import describe_duration, interruption
 from .devices import DeviceKind
@@ -91,7 +92,6 @@ def check(
     for prop in custom:
         if prop.name in BUILT_IN_NAMES:
             raise ValueError(f"{prop.name!r} is the name of a built-in property; choose a different name")
-    all_properties = (*BUILT_IN, *custom)
 
     cluster = HealthyCluster(config, device, absent)
     analysis = FailureAnalysis(cluster)
@@ -107,12 +107,16 @@ def check(
     if bounds.seconds is not None:
         deadline = started + bounds.seconds
         bounds = replace(bounds, seconds=_seconds_until(deadline))
-    undecided = [prop for prop in all_properties if prop.name not in decided]
-    search = Search(Successors(cluster, operator=operator), undecided, bounds, progress).run()
+    successors = Successors(cluster, operator=operator)
+    undecided = [prop for prop in BUILT_IN if prop.name not in decided]
+    probes = [NodeIdProbe(prop, successors) for prop in _with_unique_names(custom)]
+    search = Search(successors, [*undecided, *(probe.watched for probe in probes)], bounds, progress).run()
 
+    results = [(prop, decided.get(prop.name) or _search_verdict(prop, search)) for prop in BUILT_IN]
+    for prop, probe in zip(custom, probes, strict=True):
+        results.append((prop, _custom_verdict(prop, probe, search, operator, deadline)))
     verdicts = []
-    for prop in all_properties:
-        verdict = decided.get(prop.name) or _search_verdict(prop, search)
+    for prop, verdict in results:
         if verdict.caveat:
             verdict = _verdict_without_caveat(prop, search, operator, deadline) or verdict
         verdicts.append(verdict)
@@ -237,6 +241,39 @@ def _search_verdict(prop: Property, search: Search) -> Verdict:
             outcome = Reachability.UNSETTLED
             text += f"; the check did not finish: {describe_stop(search.stopped)}"
     return _verdict(prop, outcome, text, omitted=omitted)
+
+
+def _with_unique_names(properties: Iterable[Property]) -> list[Property]:
+    """Rename duplicates, because a search keeps one finding per name."""
+    unique: dict[str, Property] = {}
+    for prop in properties:
+        name = prop.name
+        while name in unique:
+            name += "'"
+        unique[name] = replace(prop, name=name)
+    return list(unique.values())
+
+
+def _custom_verdict(
+    prop: Property, probe: NodeIdProbe, first: Search, operator: bool, deadline: float | None
+) -> Verdict:
+    """Return the verdict on a custom property. If symmetry reduction hid an example, search without it."""
+    verdict = replace(_search_verdict(probe.watched, first), name=prop.name)
+    if verdict.outcome is Reachability.HAPPENS:
+        return verdict
+    if not probe.is_complete:
+        omission = "scenarios that only differ in the ids of interchangeable nodes"
+        verdict = replace(verdict, not_looked_at=(*verdict.not_looked_at, omission))
+    if not probe.hidden_example:
+        return verdict
+    if not probe.is_complete or first.stopped is Stopped.INTERRUPTED:
+        text = f"the property depends on node ids, and holds in a skipped situation: {probe.hidden_example}"
+        return replace(verdict, outcome=Reachability.UNSETTLED, text=text)
+    bounds = first.bounds
+    if deadline is not None:
+        bounds = replace(bounds, seconds=_seconds_until(deadline))
+    successors = Successors(first.successors.cluster, operator=operator, reduce=False)
+    return _search_verdict(prop, Search(successors, [prop], bounds).run())
 
 
 def _verdict_without_caveat(

@@ -292,7 +292,7 @@ class Search:
         return finding is None or cost < finding.cost
 
     def _record(self, prop: Property, visit: Visit, detail: str) -> None:
-        self.found[prop.name] = Finding(visit, detail, visit.cost)
+        self.found[prop.name] = Finding(visit, str(detail), visit.cost)  # A predicate returns True.
         self._expanded_at_last_finding = self._expanded
 
     def _tick(self) -> None:

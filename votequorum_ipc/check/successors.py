@@ -64,8 +64,7 @@ class Successors:
     Args:
         cluster: The cluster to explore.
         operator: If True, assume that an operator might change the expected votes or cancel wait_for_all.
-        reduce: If False, disable symmetry reduction and keep complete node states. Tests use this to verify
-            that these two optimizations don't change the results.
+        reduce: If False, disable symmetry reduction and keep complete node states.
         cautious: If False, leave out unusual message orders and the device's premature decisions.
     """
 

@@ -19,7 +19,7 @@ from ..common import FAILED, address_option
 from .consistency import print_differences, representative
 from .counterexamples import confirm_all, print_counterexample
 from .html import write_page
-from .inputs import load_property, read_file, read_running_cluster
+from .inputs import load_properties, read_file, read_running_cluster
 from .migration import report_migration
 from .options import Options, SectionedCommand, parse_down, parse_release, parse_site
 from .results import Result, check_all, estimate_availability, exit_status
@@ -159,7 +159,7 @@ def _report(options: Options) -> int:
         inputs = [representative(inputs)]
 
     # Detect all usage errors before the search, which can take minutes.
-    properties = [load_property(spec) for spec in options.properties]
+    properties = load_properties(options.properties)
     validate_property_names([*BUILT_IN_NAMES, *(prop.name for prop in properties)], options)
     estimates = [estimate_availability(source, options) for source in inputs]
 

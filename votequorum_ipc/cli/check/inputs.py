@@ -5,7 +5,7 @@ from __future__ import annotations
 import atexit
 import gc
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from importlib import import_module
 from pathlib import Path
@@ -53,7 +53,17 @@ def read_running_cluster(options: Options) -> Source:
     return _require_votequorum(Source("the running cluster", conf, status))
 
 
-def load_property(spec: str) -> Property:
+def load_properties(specs: Sequence[str]) -> list[Property]:
+    """Import the custom properties, and give each its own name.
+
+    If several functions have the same name, the last one keeps it, and the others are called MODULE:FUNCTION.
+    """
+    specs_by_name = {spec.partition(":")[2]: spec for spec in specs}
+    names = {spec: name for name, spec in specs_by_name.items() if name not in BUILT_IN_NAMES}
+    return [_load_property(spec, names.get(spec, spec)) for spec in dict.fromkeys(specs)]
+
+
+def _load_property(spec: str, name: str) -> Property:
     """Import a custom property given as MODULE:FUNCTION. The current directory is searched first."""
     module_name, _, function_name = spec.partition(":")
     atexit.unregister(gc.freeze)  # only the final garbage collection flushes the module's open files
@@ -64,7 +74,6 @@ def load_property(spec: str) -> Property:
         raise click.UsageError(f"cannot load --property {spec}: {error}") from None
     finally:
         sys.path.pop(0)
-    name = spec if function_name in BUILT_IN_NAMES else function_name
     summary = (function.__doc__ or "").strip().partition("\n")[0]
     return Property(name, summary or spec, function)
 

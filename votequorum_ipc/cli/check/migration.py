@@ -17,7 +17,7 @@ from ...check._verdicts.qnetd_timeouts import timeout_warning
 from ...check.report import BUILT_IN_NAMES, EXIT_INCONCLUSIVE, EXIT_OK, EXIT_PROBLEM
 from ...node.explain import LEASE_CONFLICT
 from ..common import print_json, printable
-from .inputs import load_property, read_file
+from .inputs import load_properties, read_file
 from .options import Options
 from .results import check_all, exit_reason
 from .text import print_exit_reason
@@ -28,7 +28,7 @@ def report_migration(old_file: Path, options: Options) -> int:
     """Print the plan and a summary of the new file, and return the exit status."""
     old = read_file(old_file, options.release)
     new = read_file(options.files[0], options.release)
-    properties = [load_property(spec) for spec in options.properties]
+    properties = load_properties(options.properties)
     validate_property_names([*BUILT_IN_NAMES, *(prop.name for prop in properties)], options)
 
     plan = plan_migration(old.conf, new.conf)
