@@ -139,7 +139,7 @@ def command(**parameters: Any) -> None:
     unreadable or has no quorum provider, or if --confirm or --html fails.
     """
     options = Options(**parameters)
-    validate_options(options)
+    validate_options(options, click.get_current_context())
     if options.suggest:
         sys.exit(report_suggestions(options))
     if options.old_file:

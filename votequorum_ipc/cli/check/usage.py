@@ -1,58 +1,127 @@
 """Validate combinations of options.
 
-An option that has no effect is normally a usage error. But if an earlier release accepted the combination, we
-only print a warning, so that existing scripts keep working.
+`MODES_USING` states which modes use each option. Any other option that the user passes gets a warning. Some
+combinations are usage errors instead. Don't add to those, because existing scripts must keep working.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import enum
+from collections.abc import Collection, Sequence
+from typing import Final
 
 import click
+from click.core import ParameterSource
 
 from ..common import print_error
 from .options import Options
 
 
-def validate_options(options: Options) -> None:
+class Mode(enum.StrEnum):
+    """What the command does. The value is the argument that selects the mode, and the first match wins."""
+
+    SUGGEST = "--suggest"
+    PLAN = "--from"
+    TOGETHER = "--together"
+    RUNNING = "--running"
+    FILES = "a FILE"
+
+
+_REPORTS: Final = frozenset({Mode.FILES, Mode.RUNNING, Mode.TOGETHER})
+_CHECKS: Final = _REPORTS | {Mode.PLAN}
+_ALL: Final = frozenset(Mode)
+
+MODES_USING: Final[dict[str, Collection[Mode]]] = {
+    "--suggest": {Mode.SUGGEST},
+    "--from": {Mode.PLAN},
+    "--together": {Mode.TOGETHER},
+    "--running": {Mode.RUNNING},
+    "--address": {Mode.RUNNING},
+    "--nodes": {Mode.SUGGEST},
+    "--for": _ALL - {Mode.RUNNING},
+    "--down": _REPORTS,
+    "--html": {Mode.FILES, Mode.RUNNING},
+    "--replay": _REPORTS,
+    "--vqsim": _REPORTS,
+    "--confirm": _REPORTS,
+    "--site": _REPORTS | {Mode.SUGGEST},
+    "--processes": _REPORTS,
+    "--device": _CHECKS,
+    "--faults": _CHECKS,
+    "--operator": _CHECKS,
+    "--property": _CHECKS,
+    "--accept": _CHECKS,
+    "--seconds": _ALL,
+    "--json": _ALL,
+    "--no-remedies": _ALL,  # Plans and suggestions never have remedies, so they comply.
+}
+"""The modes that use each option."""
+
+_OVERRIDDEN_BY: Final[dict[str, list[str]]] = {
+    "--replay": ["--json"],
+    "--vqsim": ["--json", "--replay"],
+    "--processes": ["--no-remedies"],
+    "--nodes": [Mode.FILES],
+}
+"""Even in a mode that uses it, an option has no effect with any of these arguments."""
+
+_DEPENDS_ON: Final = {
+    (Mode.TOGETHER, "--site"): "--down",
+    (Mode.SUGGEST, "--for"): Mode.FILES,
+}
+"""In this mode, the option has no effect without this argument."""
+
+_REJECTED_BY_SUGGEST: Final = (
+    "--down",
+    "--html",
+    "--replay",
+    "--vqsim",
+    "--confirm",
+    "--device",
+    "--faults",
+    "--operator",
+)
+
+
+def validate_options(options: Options, context: click.Context) -> None:
     """Raise `click.UsageError` for an invalid combination, and warn about ignored options."""
+    passed = _passed_arguments(context)
     if options.suggest:
-        _validate_suggest(options)
+        _validate_suggest(options, passed)
     else:
         _validate_inputs(options)
-    _warn_about_ignored_options(options)
-    _warn_about_ignored_processes(options)
+
+    mode = next(mode for mode in Mode if mode in passed)
+    for flag in MODES_USING:
+        if flag in passed and (condition := _why_ignored(flag, mode, passed)):
+            warn(f"{flag} is ignored {condition}")
     if options.release < (3,):
         version = ".".join(map(str, options.release))
-        _warn(f"applying the rules of corosync 3, so the result may be wrong for corosync {version}")
+        warn(f"applying the rules of corosync 3, so the result may be wrong for corosync {version}")
 
 
-def _warn_about_ignored_options(options: Options) -> None:
-    if options.address is not None and not options.running:
-        _warn("--address is ignored without --running")
-    if options.old_file and not options.suggest:
-        for flag in _report_flags(options):
-            _warn(f"{flag} is ignored with --from")
-        if options.sites:
-            _warn("--site is ignored with --from")
-    elif options.as_json:
-        if options.replay:
-            _warn("--replay is ignored with --json")
-        if options.vqsim:
-            _warn("--vqsim is ignored with --json")
-    elif options.replay and options.vqsim:
-        _warn("--vqsim is ignored with --replay")
+def _passed_arguments(context: click.Context) -> set[str]:
+    """Return the options on the command line that aren't empty, and `Mode.FILES` if there is a file."""
+    passed: set[str] = set()
+    for param in context.command.params:
+        name = str(param.name)
+        if context.params[name] and context.get_parameter_source(name) is ParameterSource.COMMANDLINE:
+            passed.update(param.opts if isinstance(param, click.Option) else [Mode.FILES])
+    return passed
 
 
-def _warn_about_ignored_processes(options: Options) -> None:
-    """Warn if `--processes` has no effect. That option only speeds up the search for configuration fixes."""
-    if options.processes > 1:
-        if options.suggest:
-            _warn("--processes is ignored with --suggest")
-        elif options.old_file:
-            _warn("--processes is ignored with --from")
-        elif options.no_remedies:
-            _warn("--processes is ignored with --no-remedies")
+def _why_ignored(flag: str, mode: Mode, passed: set[str]) -> str | None:
+    """Return a phrase such as "with --json" if the option has no effect."""
+    modes = MODES_USING[flag]
+    if mode not in modes:
+        return "without --running" if modes == {Mode.RUNNING} else f"with {mode}"
+    for other in _OVERRIDDEN_BY.get(flag, ()):
+        if other in passed:
+            return f"with {other}"
+    required = _DEPENDS_ON.get((mode, flag))
+    if required and required not in passed:
+        return f"without {required}"
+    return None
 
 
 def validate_property_names(known: Sequence[str], options: Options) -> None:
@@ -68,23 +137,17 @@ def validate_property_names(known: Sequence[str], options: Options) -> None:
         message = f"{flag}: unknown property {name!r}; choose from {', '.join(known)}"
         if not options.old_file:
             raise click.UsageError(message)
-        _warn(message)
+        warn(message)
 
 
-def _validate_suggest(options: Options) -> None:
+def _validate_suggest(options: Options, passed: set[str]) -> None:
     if options.running:
         raise click.UsageError("--suggest cannot be combined with --running")
     if len(options.files) > 1:
         raise click.UsageError("--suggest takes at most one FILE")
-    conflicts = _report_flags(options)
-    if options.device:
-        conflicts.append("--device")
-    if options.faults:
-        conflicts.append("--faults")
-    if options.operator:
-        conflicts.append("--operator")
-    if conflicts:
-        raise click.UsageError(f"--suggest cannot be combined with {conflicts[0]}")
+    for flag in _REJECTED_BY_SUGGEST:
+        if flag in passed:
+            raise click.UsageError(f"--suggest cannot be combined with {flag}")
 
 
 def _validate_inputs(options: Options) -> None:
@@ -100,23 +163,10 @@ def _validate_inputs(options: Options) -> None:
         raise click.UsageError("--from requires exactly one FILE, the new configuration")
     if options.together and len(options.files) < 2:
         raise click.UsageError("--together requires at least two FILES")
-    if options.sites and not options.down and not options.old_file:
-        if not options.together:
-            raise click.UsageError("--site requires --down or --suggest")
-        _warn("--site is ignored without --down")
+    if options.sites and not (options.down or options.old_file or options.together):
+        raise click.UsageError("--site requires --down or --suggest")
 
 
-def _report_flags(options: Options) -> list[str]:
-    """Some options only apply to the regular report. Return the ones that the user passed."""
-    flags = {
-        "--down": options.down,
-        "--html": options.html,
-        "--replay": options.replay,
-        "--vqsim": options.vqsim,
-        "--confirm": options.confirm,
-    }
-    return [flag for flag, value in flags.items() if value]
-
-
-def _warn(message: str) -> None:
+def warn(message: str) -> None:
+    """Print a warning to stderr."""
     print_error(f"warning: {message}", "check")

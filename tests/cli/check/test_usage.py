@@ -1,0 +1,63 @@
+"""Test that `check` uses, rejects or warns about each of its arguments."""
+
+from __future__ import annotations
+
+import shlex
+from pathlib import Path
+
+import click
+import pytest
+
+from tests.check.configurations import conf, run, write
+from votequorum_ipc.cli.check import command, usage
+
+
+@pytest.fixture(autouse=True)
+def files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    write(tmp_path, conf(2, "two_node: 1"), "a")
+    write(tmp_path, conf(2, "two_node: 1"), "b")
+
+
+def warnings(line: str) -> list[str]:
+    result = run(*shlex.split(line))
+    assert result.exit_code in (0, 2, 3), result.stderr
+    return [text.removeprefix("votequorum-ipc check: warning: ") for text in result.stderr.splitlines()]
+
+
+def test_table_lists_every_option() -> None:
+    flags = {max(param.opts, key=len) for param in command.params if isinstance(param, click.Option)}
+    assert set(usage.MODES_USING) == flags
+
+
+@pytest.mark.parametrize(
+    ("line", "warning"),
+    [
+        ("a --from b", "--from is ignored with --suggest"),
+        ("a --together", "--together is ignored with --suggest"),
+        ("a --property no:rule", "--property is ignored with --suggest"),
+        ("a --accept stuck", "--accept is ignored with --suggest"),
+        ("a --nodes 3", "--nodes is ignored with a FILE"),
+        ("--nodes 2 --for 3.1.9", "--for is ignored without a FILE"),
+    ],
+)
+def test_suggest_warns_about_unused_option(line: str, warning: str) -> None:
+    assert warnings(f"--suggest any-node {line}") == [warning]
+
+
+def test_running_warns_about_release(unused_address: str) -> None:
+    result = run("--running", "--for", "main", "--address", unused_address)
+    assert "--for is ignored with --running" in result.stderr
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "a --for 3.1.9 --faults 1 --down 0.1 --site 1 --site 2 --accept stuck --seconds 9 --json",
+        "a b --together --down 0.1 --site 1 --site 2 --replay 'split brain'",
+        "a --from b --for 3.1.9 --faults 1 --operator --accept stuck --no-remedies --json",
+        "a --suggest any-node --for 3.1.9 --seconds 9 --json",
+    ],
+)
+def test_used_options_do_not_warn(line: str) -> None:
+    assert warnings(line) == []
