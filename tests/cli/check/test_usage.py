@@ -61,3 +61,20 @@ def test_running_warns_about_release(unused_address: str) -> None:
 )
 def test_used_options_do_not_warn(line: str) -> None:
     assert warnings(line) == []
+
+
+@pytest.mark.parametrize("flag", ["--replay", "--vqsim"])
+def test_counterexample_names_its_file(flag: str) -> None:
+    assert warnings(f"a b {flag} 'split brain'") == [f"{flag} only looks at the first FILE, a"]
+
+
+def test_device_option_needs_a_device(tmp_path: Path) -> None:
+    write(tmp_path, conf(2, "device {", "model: custom", "}"), "device")
+    assert warnings("a --device lms") == ["--device is ignored without a quorum device in the configuration"]
+    assert warnings("a device --device lms --no-remedies") == []
+
+
+def test_suggest_warns_about_node_votes(tmp_path: Path) -> None:
+    write(tmp_path, conf(2).replace("nodeid: 1", "nodeid: 1\nquorum_votes: 2"), "heavy")
+    [warning] = warnings("--suggest any-node heavy")
+    assert "quorum_votes: 1" in warning

@@ -17,6 +17,7 @@ from .inputs import read_file
 from .options import Options
 from .progress import show_status
 from .text import print_exit_reason
+from .usage import warn
 
 
 def report_suggestions(options: Options) -> int:
@@ -48,7 +49,10 @@ def report_suggestions(options: Options) -> int:
 
 def _nodeids(options: Options) -> tuple[int, ...]:
     if options.files:
-        return read_file(options.files[0], options.release).conf.cluster.nodeids
+        config = read_file(options.files[0], options.release).conf.cluster
+        if any(node.votes != 1 for node in config.nodes):
+            warn("the suggestions only hold with quorum_votes: 1 on every node")
+        return config.nodeids
     if options.nodes:
         return tuple(range(1, options.nodes + 1))
     if options.sites:
