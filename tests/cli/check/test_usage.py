@@ -78,3 +78,19 @@ def test_suggest_warns_about_node_votes(tmp_path: Path) -> None:
     write(tmp_path, conf(2).replace("nodeid: 1", "nodeid: 1\nquorum_votes: 2"), "heavy")
     [warning] = warnings("--suggest any-node heavy")
     assert "quorum_votes: 1" in warning
+
+
+@pytest.mark.parametrize(
+    "text", [conf(3), "# comment\n" * 10_000 + conf(3), "totem {\n"], ids=["valid", "long", "invalid"]
+)
+def test_html_spares_configuration(text: str, tmp_path: Path) -> None:
+    file = write(tmp_path, text)
+    assert run("--html", file, "b").exit_code == 64
+    assert file.read_text() == text
+
+
+@pytest.mark.parametrize("text", ["", "<html><pre>\nquorum {\n}</pre></html>"])
+def test_html_replaces_earlier_report(text: str, tmp_path: Path) -> None:
+    file = write(tmp_path, text, "report.conf")
+    assert run("--no-remedies", "--html", file, "b").exit_code == 2
+    assert "split brain" in file.read_text()

@@ -18,7 +18,7 @@ from ...check.report import BUILT_IN_NAMES, EXIT_PROBLEM
 from ..common import FAILED, address_option
 from .consistency import print_differences, representative
 from .counterexamples import confirm_all, print_counterexample
-from .html import write_page
+from .html import validate_destination, write_page
 from .inputs import load_properties, read_file, read_running_cluster
 from .migration import report_migration
 from .options import Options, SectionedCommand, parse_down, parse_release, parse_site
@@ -162,6 +162,8 @@ def _report(options: Options) -> int:
     properties = load_properties(options.properties)
     validate_property_names([*BUILT_IN_NAMES, *(prop.name for prop in properties)], options)
     estimates = [estimate_availability(source, options) for source in inputs]
+    if options.html:
+        validate_destination(options.html)
 
     reports = check_all(inputs, properties, options, find_remedies=not options.no_remedies)
     results = list(map(Result, inputs, reports, estimates))

@@ -2,13 +2,34 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection
 from importlib.util import find_spec
 from pathlib import Path
+from typing import Final
+
+import click
 
 from ..._util.extras import missing_package
-from ..common import print_error
+from ...cluster.corosync_conf.files import read_content
+from ..common import print_error, printable
 from .results import Result
+
+_SECTION: Final = re.compile(rb"^[ \t]*(totem|nodelist|quorum)\s*\{", re.MULTILINE)
+
+
+def validate_destination(file: Path) -> None:
+    """Raise `click.UsageError` if the page would overwrite a corosync.conf, even an invalid one."""
+    try:
+        if not file.is_file():  # Reading a pipe or a terminal would block.
+            return
+        content = read_content(file)
+    except OSError:
+        return
+    is_report = b"</html>" in content  # An earlier report can quote a section.
+    if _SECTION.search(content) and not is_report:
+        name = printable(str(file))
+        raise click.UsageError(f"--html takes the name of the report, but {name} is a corosync.conf")
 
 
 def write_page(result: Result, file: Path, accepted: Collection[str]) -> bool:
