@@ -33,6 +33,8 @@ class Source:
     name: str
     conf: CorosyncConf
     status: ClusterStatus | None = None
+    is_device_replaced: bool = False
+    """Whether a migration replaces corosync-qdevice. `--device` then only describes the new device."""
 
 
 def read_file(file: Path, release: Release) -> Source:

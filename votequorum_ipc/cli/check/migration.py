@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from dataclasses import replace
 from pathlib import Path
 
 import click
 
-from ...check import Report
+from ...check import DeviceKind, Report
 from ...check._configuration.descriptions import name_nodes
+from ...check._configuration.qdevice_keys import device_kind, has_custom_device
 from ...check._migration.plan import Plan, Step
 from ...check._migration.planner import plan_migration
 from ...check._migration.warning_text import restart_warnings
@@ -32,12 +34,16 @@ def report_migration(old_file: Path, options: Options) -> int:
     validate_property_names([*BUILT_IN_NAMES, *(prop.name for prop in properties)], options)
 
     plan = plan_migration(old.conf, new.conf)
+    if device_kind(old.conf.cluster) is not None and has_custom_device(new.conf.cluster):
+        old = replace(old, is_device_replaced=True)
     old_report, new_report = check_all([old, new], properties, options, find_remedies=False)
     warnings = [*plan.warnings, *restart_warnings(old.conf, new.conf)]
-    if warning := timeout_warning(new_report.config, new_report.device):
-        warnings.append(f"with the new file, {warning}")
-    if conflicts_with_lease(new_report.config, new_report.device):
-        warnings.append(f"with the new file, {LEASE_CONFLICT}")
+    if plan.steps and any(map(_overrides_device, (old_report, new_report))):
+        warnings.append(
+            f"the steps ignore --device {options.device}: "
+            "they assume that the quorum device works as configured"
+        )
+    warnings.extend(_device_warnings(new_report))
     status, reason = _exit_status(plan, old_report, new_report, options.accepted)
     locked_out = sorted(set(new.conf.absent).difference(old.conf.absent))
     if locked_out and status != EXIT_PROBLEM:
@@ -71,6 +77,21 @@ def report_migration(old_file: Path, options: Options) -> int:
     click.echo(f"new configuration: {summary}")
     print_exit_reason(status, reason)
     return status
+
+
+def _device_warnings(new: Report) -> list[str]:
+    warnings = []
+    if warning := timeout_warning(new.config, new.device):
+        warnings.append(f"with the new file, {warning}")
+    if conflicts_with_lease(new.config, new.device):
+        warnings.append(f"with the new file, {LEASE_CONFLICT}")
+    return warnings
+
+
+def _overrides_device(report: Report) -> bool:
+    """Return whether `--device` made the check assume another behavior than the configured one."""
+    configured = device_kind(report.config) or DeviceKind.EXCLUSIVE
+    return report.device not in (None, configured)
 
 
 def _exit_status(plan: Plan, old: Report, new: Report, accepted: Collection[str]) -> tuple[int, str]:

@@ -151,7 +151,7 @@ def exit_reason(report: Report, accepted: Collection[str]) -> str:
 
 
 def _device(source: Source, options: Options) -> DeviceKind | None:
-    if options.device:
+    if options.device and not source.is_device_replaced:
         return DeviceKind(options.device)
     return device_kind(source.conf.cluster)
 
