@@ -48,6 +48,9 @@ class SimulatedDevice:
         engine.submit(self._conn, QdeviceRegister(name))
         if not self.is_running:
             raise error_from_code(self._error, f"cannot register a quorum device on node {nodeid}")
+        if self._ring_id is None:
+            # The registration is pending. Without an alarm, the engine could deliver its response late.
+            self._schedule_poll()
 
     def set_vote(self, vote: bool) -> None:
         """Change the vote and poll immediately."""
@@ -78,6 +81,9 @@ class SimulatedDevice:
         self._engine.cancel_alarm(self._alarm)
         if self.is_running and self._ring_id is not None:
             self._submit(QdevicePoll(self.name, self._vote, self._ring_id))
+        self._schedule_poll()
+
+    def _schedule_poll(self) -> None:
         device = self._engine.model.config.device
         if self.is_running and device is not None:
             interval = device.timeout / 1000 / _POLLS_PER_TIMEOUT
