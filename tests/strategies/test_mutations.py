@@ -5,6 +5,7 @@ import pytest
 from hypothesis import Phase, assume, find, given, seed, settings
 from hypothesis import strategies as st
 
+from tests.strategies.kinds import missing_kinds
 from tests.strategies.sampling import sample
 from votequorum_ipc.strategies import Frame, Lie, almost_valid, fuzz_settings, valid
 from votequorum_ipc.strategies.mutations import mutation_sites
@@ -111,3 +112,20 @@ def test_started_cases_reach_test():
 def test_mutations_rarely_repeat():
     cases = sample(almost_valid(valid(messages="getinfo response")), 200)
     assert len({(case.lie, case.field, case.value) for case in cases}) > 100
+
+
+@pytest.mark.parametrize("number", [c.Int16un, c.Int32un, c.Int32sn, c.Int64un], ids=lambda each: each.fmtstr)
+def test_count_overflows_to_true_length(number):
+    service = ServiceMessages("table")
+    service.request("put", 1, "rows" / c.PrefixedArray(number, c.Int32un))
+    cases = almost_valid(st.just(Frame(service, "put request", {"rows": [7] * 11})))
+    modulus = 256**number.length
+
+    def overflows(case, item_size):
+        return case.lie is Lie.COUNT and case.value * item_size % modulus == 11 * item_size
+
+    kinds = {
+        "small items": lambda case: overflows(case, 2),
+        "positive if signed": lambda case: overflows(case, 4) and 0 < case.value < modulus // 2,
+    }
+    assert not missing_kinds(cases, kinds)

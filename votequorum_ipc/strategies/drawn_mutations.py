@@ -45,6 +45,9 @@ _EXTRA_BYTES: Final = [1, 4, 8] * 10 + list(range(1, 65))
 _MISSING_BYTES: Final = [-1, -4] * 6 + list(range(-8, 0))
 _OFFSETS_FROM_END: Final = st.sampled_from(sorted(_EXTRA_BYTES + _MISSING_BYTES, key=abs))
 
+_HIGH_BITS: Final = st.sampled_from([0] * 8 + [0b01, 0b10])
+"""What to add to the two highest bits of a count."""
+
 _ITEM_INDEX: Final = re.compile(r"\[\d+\]")
 
 
@@ -72,12 +75,25 @@ def draw_mutation(draw: st.DrawFn, layout: Layout, data: bytes) -> Mutation:
     original = data[site.start : site.start + site.size]
     value = draw(_OLD_DATA if site.is_tail else replacements(site))
     if kind is Lie.COUNT and site.format and draw(st.booleans()):
-        # A count that is only somewhat too large passes a check against the limit.
-        [count] = struct.unpack(site.format, original)
-        value = min(count + 1 + draw(lengths(MAX_ITEMS)), RANGES[site.format[-1]][1])
+        value = _draw_plausible_count(draw, site.format, original)
     if site.pack(value) == original:
         value = _different(value)
     return Mutation(kind, site.name, value)
+
+
+def _draw_plausible_count(draw: st.DrawFn, integer_format: str, original: bytes) -> int:
+    """Draw a false count that can pass a parser's check."""
+    count: int = struct.unpack(integer_format, original)[0]
+    minimum, maximum = RANGES[integer_format[-1]]
+    excess = 1 + draw(lengths(MAX_ITEMS))
+    high_bits = draw(_HIGH_BITS)
+    if not high_bits:
+        # A count that is only somewhat too large passes a check against the limit.
+        return min(count + excess, maximum)
+    # The highest bits are lost when a parser multiplies the count by the size of an item.
+    modulus = maximum - minimum + 1
+    count += high_bits * modulus // 4
+    return count if count <= maximum else count - modulus
 
 
 def replacements(site: Site) -> st.SearchStrategy[Any]:
