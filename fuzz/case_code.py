@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import enum
 import math
 import re
 import struct
@@ -30,13 +31,26 @@ class NotReplayable(Exception):
 
 
 class _Printer(RepresentationPrinter):
-    """Qualifies a target's own class if `IMPORT` would hide it, as with `Read` or `Close`."""
+    """Prints code that `evaluate` can run."""
 
     def pretty(self, obj: object, **options: Any) -> None:
         kind = type(obj)
         if getattr(cases, kind.__name__, kind) is not kind:
+            # `IMPORT` hides the target's own class, as with `Read` or `Close`.
             self.text("target_module.")
-        super().pretty(obj, **options)
+        if isinstance(obj, enum.Enum) and repr(obj).startswith("<") and not hasattr(obj, "_repr_pretty_"):
+            self.text(_enum_code(obj))
+        else:
+            super().pretty(obj, **options)
+
+
+def _enum_code(member: enum.Enum) -> str:
+    """hypothesis prints an `IntEnum` or `IntFlag` in angle brackets."""
+    class_name = type(member).__name__
+    # A combination of flags is named "A|B", and the empty one has no name.
+    if member.name and member.name.isidentifier():
+        return f"{class_name}.{member.name}"
+    return f"{class_name}({member.value!r})"
 
 
 def as_code(case: Any) -> str:
