@@ -12,6 +12,7 @@ from typing import Any, Final
 from hypothesis.vendor.pretty import RepresentationPrinter
 
 from votequorum_ipc.strategies import cases
+from votequorum_ipc.strategies.printing import is_long_integer_sequence
 
 from .target import Target
 
@@ -40,6 +41,8 @@ class _Printer(RepresentationPrinter):
             self.text("target_module.")
         if isinstance(obj, enum.Enum) and repr(obj).startswith("<") and not hasattr(obj, "_repr_pretty_"):
             self.text(_enum_code(obj))
+        elif is_long_integer_sequence(obj):
+            self.text(repr(obj))
         else:
             super().pretty(obj, **options)
 

@@ -8,6 +8,8 @@ from __future__ import annotations
 import dataclasses
 import math
 import re
+from collections.abc import Iterable
+from itertools import chain
 from typing import Any, Final, SupportsBytes
 
 from ..wire import ServiceMessages
@@ -105,6 +107,24 @@ class _LongSequence:
         printer.text(closing)
 
 
+def is_long_integer_sequence(value: Any) -> bool:
+    """Return whether `value` is a long list or tuple of integers, or of dicts that map names to integers.
+
+    Its `repr` is valid code, and much faster than letting hypothesis print each item.
+    """
+    if type(value) not in (tuple, list) or len(value) <= _MAX_SHORT_SEQUENCE:
+        return False
+    if _all_have_type(value, dict):
+        names = chain.from_iterable(value)
+        numbers = chain.from_iterable(map(dict.values, value))
+        return _all_have_type(names, str) and _all_have_type(numbers, int)
+    return _all_have_type(value, int)
+
+
+def _all_have_type(items: Iterable[object], kind: type) -> bool:
+    return set(map(type, items)) == {kind}
+
+
 def _abbreviate(value: Any) -> Any:
     if isinstance(value, ServiceMessages):
         # Assume that the test stores the `ServiceMessages` object in a variable named after the service.
@@ -115,6 +135,8 @@ def _abbreviate(value: Any) -> Any:
         return {key: _abbreviate(item) for key, item in value.items()}
     if type(value) is DecodedList:
         value = list(value)
+    if is_long_integer_sequence(value):
+        return _Source(repr(value))
     if type(value) in (tuple, list):
         items = type(value)(_abbreviate(item) for item in value)
         return items if len(items) <= _MAX_SHORT_SEQUENCE else _LongSequence(items)
