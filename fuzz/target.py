@@ -101,29 +101,35 @@ def find_target(name: str) -> Target:
     return targets[name]
 
 
+def _module_name(path: Path) -> str:
+    """Return the file's stem, with a suffix if another file's module has that name."""
+    if path.stem not in sys.modules:
+        return path.stem
+    file = getattr(sys.modules[path.stem], "__file__", None)
+    if file and Path(file).resolve() == path.resolve():
+        return path.stem
+    return f"{path.stem}_fuzz_target"
+
+
 def _run_file(path: Path) -> dict[str, Any]:
     """Run a file as a module that is named after it, and return its globals.
 
     `runpy.run_path` gives the module no loader, and Python 3.15 warns about that when it formats a traceback.
     """
-    loader = importlib.machinery.SourceFileLoader(path.stem, str(path))
-    spec = importlib.util.spec_from_loader(path.stem, loader)
+    name = _module_name(path)
+    loader = importlib.machinery.SourceFileLoader(name, str(path))
+    spec = importlib.util.spec_from_loader(name, loader)
     assert spec is not None
     module = importlib.util.module_from_spec(spec)
-    # Dataclasses look their module up by name. Afterwards, the name may belong to another module.
-    previous = sys.modules.get(spec.name)
+    # Dataclasses, pickle and `mock.patch` look the module up by name.
+    sys.modules[name] = module
     program = sys.argv[0]
-    sys.modules[spec.name] = module
     sys.argv[0] = str(path)
     try:
         # `exec_module` would cache the bytecode, and miss an edit that keeps the file's size and mtime.
         exec(loader.source_to_code(path.read_bytes(), str(path)), vars(module))
     finally:
         sys.argv[0] = program
-        if previous is None:
-            del sys.modules[spec.name]
-        else:
-            sys.modules[spec.name] = previous
     return dict(vars(module))
 
 
