@@ -34,6 +34,7 @@ from votequorum_ipc.strategies.attacks import describe, without_excluded
 from votequorum_ipc.strategies.messages import Frame, valid
 from votequorum_ipc.strategies.steps import Close, Connect, Handshake, Send, Step
 from votequorum_ipc.wire import Kind
+from votequorum_ipc.wire.votequorum import QDEVICE_REGISTER
 
 ATTACKED: Final = 1
 """The id of the node that the clients connect to."""
@@ -258,7 +259,9 @@ def _harmless(frame: Frame) -> bool:
 
 def _clients() -> st.SearchStrategy[tuple[Step, ...]]:
     visits = st.lists(st.one_of([_visits(service) for service in KNOWN_SERVICES]), min_size=1, max_size=4)
-    return visits.map(lambda steps: without_excluded(tuple(itertools.chain(*steps))))
+    clients = visits.map(lambda steps: without_excluded(tuple(itertools.chain(*steps))))
+    # A client must stay connected until its registration is answered, and these clients never wait.
+    return clients.map(lambda steps: without_excluded(steps, [("votequorum", QDEVICE_REGISTER.id)]))
 
 
 def _visits(service: str) -> st.SearchStrategy[tuple[Step, ...]]:

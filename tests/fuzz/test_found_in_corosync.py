@@ -21,21 +21,22 @@ from fuzz.findings.corosync_3_1_7 import device_name_without_nul, truncated_file
 from fuzz.targets import corosync
 from fuzz.targets.corosync import Corosync, Died, Hung, Refused
 from harness import installation
-from harness.config import Config
+from harness.config import SLOW_TOTEM, Config, Device, Node
 from harness.daemon import Daemon
 from harness.host import ROOT
 from harness.valgrind import memory_faults
-from harness.waiting import eventually, eventually_async
+from harness.waiting import DEADLINE, eventually, eventually_async
 from tests.conftest import StartDaemon
 from tests.daemon.hostile import HostileClient, words
 from votequorum_ipc import Cmap, Library, TrackType
 from votequorum_ipc._runtime.blocking_backend import run_blocking
+from votequorum_ipc.fuzzing._hostile_client.raw_connection import RawConnection
 from votequorum_ipc.ipc import connect
 from votequorum_ipc.ipc.handshake import set_up
 from votequorum_ipc.strategies.mutations import mutation_sites
 from votequorum_ipc.strategies.steps import Close, Connect
 from votequorum_ipc.types import ALL_TRACK_TYPES
-from votequorum_ipc.wire import cmap
+from votequorum_ipc.wire import cmap, votequorum
 
 pytestmark = pytest.mark.extended
 
@@ -246,3 +247,27 @@ async def test_iterator_during_reloads(under_valgrind, start_daemon):
             with contextlib.suppress(Library):
                 await connection.request(advance)
     assert memory_faults(daemon)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("disconnects", [True, False])
+def test_disconnect_during_registration(under_valgrind, start_cluster, disconnects):
+    nodes = start_cluster(Config(nodes=(Node(1), Node(2)), device=Device(), totem=SLOW_TOTEM))
+    daemon = nodes[2]
+    with contextlib.ExitStack() as stack:
+        # The token stops at node 1, so the registration stays pending.
+        with nodes[1].frozen(), daemon.namespace():
+            client = RawConnection("votequorum", None, 8192, DEADLINE)
+            stack.callback(client.close)
+            client.send(votequorum.QDEVICE_REGISTER.encode(name="device"), posts=1, bells=1, chunk_size=None)
+            eventually(lambda: not client.has_unread_requests())
+            assert client.receive() is None
+            if disconnects:
+                client.close()
+                eventually(lambda: not daemon.connections())
+            assert not memory_faults(daemon)
+        if disconnects:
+            eventually(lambda: any("qb_ipcs_response_send" in fault for fault in memory_faults(daemon)))
+        else:
+            eventually(client.receive)
+            assert not memory_faults(daemon)

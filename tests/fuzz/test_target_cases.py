@@ -5,6 +5,7 @@ import pytest
 from fuzz.target import find_targets
 from fuzz.targets.together import FAULTS
 from tests.strategies.kinds import missing_kinds, shaped
+from tests.strategies.sampling import sample
 from votequorum_ipc.strategies.cases import (
     AlmostValid,
     Close,
@@ -58,3 +59,13 @@ KINDS = {
 @pytest.mark.parametrize("name", KINDS)
 def test_kinds_of_case(name):
     assert not missing_kinds(TARGETS[name].cases, KINDS[name])
+
+
+@pytest.mark.extended
+def test_together_registers_no_device():
+    """Its clients disconnect without waiting for a response, which a registration doesn't allow."""
+    requests = set()
+    for case in sample(TARGETS["corosync-together"].cases, 200):
+        requests.update(step.about for step in case.joined() if isinstance(step, Send))
+    assert any("qdevice_" in request for request in requests)
+    assert not any("qdevice_register" in request for request in requests)
