@@ -230,7 +230,9 @@ def test_run_without_cases_fails(source, message, run_file):
 
 
 def test_time_limit_before_first_case_fails(run_file):
-    assert run_file("check = print", "--minutes", "1e-12").exit_code == 1
+    result = run_file("check = print", "--minutes", "1e-12")
+    assert (type(result.exception), result.exit_code) == (SystemExit, 1)
+    assert "nothing was checked" in result.output
 
 
 @pytest.mark.extended
@@ -341,7 +343,7 @@ def test_interactive_case_is_only_retried(run, tmp_path):
 def test_failure_is_retried_without_seed(run_file):
     """The first generated case is always 0."""
     source = "def check(case): assert case < 1000"
-    assert run_file(source, "--seed", "1").exit_code == 1
+    assert "failed: " in run_file(source, "--seed", "1").stdout
     assert run_file(source, "--cases", "1", "--seed", "1").exit_code == 0
     assert "failed: " in run_file(source, "--cases", "1").stdout
 
