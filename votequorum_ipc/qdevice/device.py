@@ -130,7 +130,8 @@ class QuorumDevice:
             they overwrite each other's votes.
         address: Same as in `votequorum_ipc.ipc.connect`.
         master_wins: Make a node quorate if the device votes on any member of its partition, regardless of
-            the number of votes. `wait_for_all` takes precedence. Use the same setting on all nodes.
+            the number of votes. `wait_for_all` takes precedence. Use the same setting on all nodes. If an
+            earlier process has left it enabled, it lasts until the first `cast` or `set_master_wins`.
         leave_registered: Keep the registration and the vote on exit, so that a new process with the same
             device name can take over before `quorum.device.timeout` expires.
         server_uids: The user ids that the server is allowed to run as. See `votequorum_ipc.ipc.connect`.
@@ -159,6 +160,8 @@ class QuorumDevice:
         self._address = address
         self._server_uids = server_uids
         self._master_wins = master_wins
+        self._inherits_master_wins = False
+        """Whether master_wins is only enabled because an earlier process left it so."""
         self._leave_registered = leave_registered
         self._left_behind: tuple[str, ...] = ()
         self._refuses_minorities = False
@@ -241,6 +244,9 @@ class QuorumDevice:
             await retry(self._correct_old_vote, deadline=_loop_deadline(self._round))
             if self._schedule.is_current(self._round):
                 break
+        if self._inherits_master_wins:
+            # It won't apply to this vote, so it must not make a `Lease` vote for a minority.
+            info = info._replace(flags=info.flags & ~InfoFlags.QDEVICE_MASTER_WINS)
         view = View(
             ring_id=self._round.ring_id,
             members=self._schedule.members,
@@ -343,6 +349,7 @@ class QuorumDevice:
         async with self._name_lock:
             await retry(self._votequorum.qdevice_master_wins, self._name, allow, timeout=timeout)
             self._master_wins = allow
+            self._inherits_master_wins = False
 
     # --- Registration ---
 
@@ -378,6 +385,7 @@ class QuorumDevice:
         if InfoFlags.QDEVICE_REGISTERED in earlier_flags:
             # This must come first, or the cleanup would unregister corosync-qdevice's device.
             await retry(self._check_no_corosync_qdevice, deadline=deadline)
+        self._inherits_master_wins = InfoFlags.QDEVICE_MASTER_WINS in earlier_flags
         stack.push_async_callback(shielded, INFINITY, self._withdraw)
         await self._register(deadline)
         self._left_behind = ()
@@ -462,7 +470,7 @@ class QuorumDevice:
     async def _withdraw(self) -> None:
         if self._leave_registered:
             return
-        master_wins = self._master_wins
+        master_wins = self._master_wins or self._inherits_master_wins
         info = self._info_at_rejection
         if info is not None:
             # corosync rejected the device, so normally there is nothing to unregister. However, if a reload
@@ -541,6 +549,7 @@ class QuorumDevice:
             raise await self._handle_rejection(error) from None
 
     async def _poll_once(self, vote: bool, voting_round: Round, *, decided_at: float) -> None:
+        await self._drop_inherited_master_wins()
         await self._votequorum.dispatch(DispatchFlags.ALL)
         # Don't yield between these checks and the request. Otherwise another task could block the event loop,
         # and the ring could change or the deadline could pass before we send the vote.
@@ -562,6 +571,16 @@ class QuorumDevice:
             raise
         self._schedule.on_poll(now)
         self._info_at_rejection = None
+
+    async def _drop_inherited_master_wins(self) -> None:
+        """Keep a predecessor's master_wins from applying to our votes.
+
+        Doing this on entry could interrupt quorum for a program that then calls `set_master_wins(True)`.
+        """
+        if self._inherits_master_wins:
+            await self._votequorum.qdevice_master_wins(self._name, False)
+            self._inherits_master_wins = False
+            _log.warning("quorum device %s: disabled an earlier process's master_wins", printable(self._name))
 
     async def _fetch_current_ring(self) -> None:
         """Ask corosync to resend the current ring.
