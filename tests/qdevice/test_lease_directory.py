@@ -5,12 +5,13 @@ from __future__ import annotations
 import errno
 import os
 import threading
+from pathlib import Path
 
 import pytest
 import trio
 
 from harness.waiting import DEADLINE
-from votequorum_ipc.qdevice import LeaseDirectory
+from votequorum_ipc.qdevice import Lease, LeaseDirectory
 
 real_open = os.open
 
@@ -180,3 +181,16 @@ async def test_hung_store_ties_up_one_thread(autojump_clock, tmp_path, monkeypat
     for thread in threads:
         thread.join()
     assert len(threads) == 1
+
+
+@pytest.mark.parametrize("path", ["", Path()])
+@pytest.mark.parametrize("create", [Lease, LeaseDirectory])
+def test_empty_path_warns(create, path):
+    with pytest.warns(UserWarning, match="working directory"):
+        create(path)
+
+
+@pytest.mark.filterwarnings("error")
+@pytest.mark.parametrize("path", [".", "quorum", Path("/mnt/quorum")])
+def test_explicit_path_does_not_warn(path):
+    Lease(path)

@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from .._runtime.backend import sleep
+from ..handle import warn
 from ..retry import Backoff
 
 T = TypeVar("T")
@@ -49,6 +50,11 @@ class LeaseDirectory:
     """
 
     def __init__(self, directory: str | os.PathLike[str]) -> None:
+        if directory in ("", Path()):  # Probably an unset variable.
+            warn(
+                "the lease directory is an empty path, which means the working directory; unless all nodes "
+                "share that directory, two partitions can be quorate"
+            )
         self._directory = Path(directory)
         self._thread = threading.Thread()
         self._result: concurrent.futures.Future[Any] = concurrent.futures.Future()
