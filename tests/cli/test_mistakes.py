@@ -1,26 +1,86 @@
 """Warnings about repeated options, and about shell syntax without a shell."""
 
-import click
+import subprocess
+
 import pytest
 
-from votequorum_ipc.cli.common.mistakes import last_value, warn_about_shell_syntax
+from votequorum_ipc.cli.app import app
+from votequorum_ipc.cli.common.mistakes import warn_about_shell_syntax
+
+from .command import start
 
 
-@pytest.mark.parametrize("line", ["a && b", "a||b", "a 'x' | b 'y'", "a; b", 'test "$QDEVICE_MEMBERS" != 2'])
+@pytest.mark.parametrize(
+    "line",
+    [
+        "a && b",
+        "a||b",
+        "a 'x' | b 'y'",
+        "a; b",
+        "a & b",
+        "a >/dev/null",
+        "a < file",
+        "test $ROLE != standby",
+        "test `role` != standby",
+        'test "$(cat role)" != standby',
+        'test "$QDEVICE_MEMBERS" != 2',
+        'test ! -e "/run/off-${QDEVICE_NODE_ID}"',
+    ],
+)
 def test_shell_syntax_warns(line, capfd):
     warn_about_shell_syntax(line)
     assert "without --shell" in capfd.readouterr().err
 
 
-@pytest.mark.parametrize("line", ["sh -c 'a && b $QUORUM_STATE'", r'a "\"|" \;', "curl http://host/?a=1&b=2"])
+@pytest.mark.parametrize(
+    "line",
+    [
+        "sh -c 'a && b $QUORUM_STATE'",
+        'sh -c "a && b $QUORUM_STATE"',
+        'sh -c "$HOME/check --quiet"',
+        r'a "\"|" \;',
+        "curl http://host/?a=1&b=2",
+        "grep -q ^Primary$ role",
+        "grep -F '$HOME' file",
+    ],
+)
 def test_plain_arguments_do_not_warn(line, capfd):
     warn_about_shell_syntax(line)
     assert capfd.readouterr().err == ""
 
 
+@pytest.mark.sweep
+@pytest.mark.parametrize("shell", [[], ["--shell"]], ids=["direct", "shell"])
+@pytest.mark.parametrize("command", ["qdevice run --name disk", "monitor"])
+def test_exec_warns_only_without_shell(command, shell, unused_address, tmp_path):
+    words = [*command.split(), *shell, "--exec", "true && true", "--address", unused_address]
+    environment = {"RUNTIME_DIRECTORY": str(tmp_path)}
+    with start(*words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, more=environment) as process:
+        process.stdout.readline()
+        process.terminate()
+        assert ("without --shell, '&&'" in process.stderr.read()) == (not shell)
+
+
 @pytest.mark.parametrize(
-    ("values", "result", "warns"), [((), None, False), (("a", "a"), "a", False), (("a", "b"), "b", True)]
+    ("name", "option", "value"),
+    [
+        ("monitor", "--exec", "true"),
+        ("monitor", "--on", "link"),
+        ("run", "--lock", "name"),
+        ("run", "--cleanup", "true"),
+        ("exporter", "--listen", "127.0.0.1:1"),
+        ("trace", "--read", "/dev/null"),
+    ],
 )
-def test_last_value(values, result, warns, capfd):
-    assert last_value(click.Context(click.Command("run")), click.Option(["--lock"]), values) == result
-    assert ("--lock is repeated" in capfd.readouterr().err) == warns
+def test_repeated_option_warns(name, option, value, capfd):
+    """The last value still wins, even if the first one is invalid."""
+
+    def parse(*words):
+        command = app.get_command(None, name)
+        return command.make_context(name, [*words, "true"], allow_extra_args=True).params
+
+    expected = parse(option, value)
+    assert parse(option, value, option, value) == expected
+    assert capfd.readouterr().err == ""
+    assert parse(option, "other", option, value) == expected
+    assert f"{option} is repeated" in capfd.readouterr().err

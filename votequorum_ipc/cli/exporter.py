@@ -25,6 +25,7 @@ from .common import (
     seconds_option,
     until_interrupted,
 )
+from .common.mistakes import SingleOption
 from .common.output import LossyOutput
 
 DEFAULT_LISTEN: Final = "127.0.0.1:9664"
@@ -51,6 +52,7 @@ _EXISTING_FILE: Final = click.Path(exists=True, dir_okay=False)
     "--listen",
     metavar="ADDRESS:PORT",
     type=_listen_address,
+    cls=SingleOption,
     default=DEFAULT_LISTEN,
     show_default=True,
     help="Address on which to serve /metrics.",

@@ -10,6 +10,8 @@ from .messages import Program
 _MAX_FILE_SIZE: Final = 2048
 _MAX_ANCESTORS: Final = 3
 
+UNKNOWN_NAME: Final = "?"
+
 
 def program(pid: int) -> Program:
     """Describe a process.
@@ -22,7 +24,7 @@ def program(pid: int) -> Program:
     # The kernel truncates comm to 15 bytes.
     if name and executable.startswith(name):
         name = executable
-    return Program(pid, name or "?", " ".join(arguments), _origin(pid))
+    return Program(pid, name or UNKNOWN_NAME, " ".join(arguments), _origin(pid))
 
 
 def _origin(pid: int) -> str:

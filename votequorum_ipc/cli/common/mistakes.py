@@ -6,33 +6,47 @@ They aren't usage errors, because a service that an earlier release accepted mus
 from __future__ import annotations
 
 import re
-import shlex
-from collections.abc import Sequence
-from typing import Final, TypeVar
+from collections.abc import Mapping
+from typing import Any, Final
 
 import click
 
 from .output import LossyOutput
 
-T = TypeVar("T")
-
 _QUOTED: Final = re.compile(r"""\\.|'[^']*'|"(?:\\.|[^"\\])*\"""", re.DOTALL)
-_OPERATOR: Final = re.compile(r"&&|\|\|?|;")
-_VARIABLE: Final = re.compile(r"\$\{?(QDEVICE|QUORUM)_\w+\}?")
+
+_SHELL_SYNTAX: Final = re.compile(r"&&|&(?!\S)|\|\|?|[;<>`]|\$\(|\$\{?\w+\}?")
+"""Operators and expansions. A single & inside a word is more likely part of a URL."""
+
+_QUOTED_EXPANSION: Final = re.compile(r'"[^\s\\]*?(\$\(|\$\{?[A-Za-z_]\w*\}?(?=\S*\Z))')
+"""An expansion in double quotes, unless the string looks like a script, as in `sh -c "test $A = 1"`."""
 
 
-def last_value(context: click.Context, option: click.Parameter, values: Sequence[T]) -> T | None:
-    """Return the last value of an option with `multiple=True`, and warn if that discards another one."""
-    if not values:
-        return None
-    if len(set(values)) > 1 and not context.resilient_parsing:
-        LossyOutput().error(f"warning: {option.opts[0]} is repeated, but only its last value is used")
-    return values[-1]
+class SingleOption(click.Option):
+    """An option that users may expect to be repeatable. Warns if that discards a value.
+
+    Unlike with `multiple=True`, the discarded values don't have to be valid.
+    """
+
+    def add_to_parser(self, parser: Any, ctx: click.Context) -> None:
+        parser.add_option(obj=self, opts=self.opts, dest=self.name, action="append")
+
+    def handle_parse_result(
+        self, ctx: click.Context, opts: Mapping[str, Any], args: list[str]
+    ) -> tuple[Any, list[str]]:
+        if self.name in opts:
+            values = opts[self.name]
+            if len(set(values)) > 1 and not ctx.resilient_parsing:
+                LossyOutput().error(f"warning: {self.opts[0]} is repeated, but only its last value is used")
+            opts = {**opts, self.name: values[-1]}
+        return super().handle_parse_result(ctx, opts, args)
 
 
 def warn_about_shell_syntax(command_line: str) -> None:
     """Warn if a valid command line that runs without a shell seems to need one."""
-    found = _OPERATOR.findall(_QUOTED.sub("", command_line))
-    found += [word for word in shlex.split(command_line) if _VARIABLE.fullmatch(word)]
+    found = _SHELL_SYNTAX.findall(_QUOTED.sub("''", command_line))
+    for quoted in _QUOTED.findall(command_line):
+        if expansion := _QUOTED_EXPANSION.match(quoted):
+            found.append(expansion[1])
     if found:
         LossyOutput().error(f"warning: without --shell, {found[0]!r} is plain text in: {command_line}")

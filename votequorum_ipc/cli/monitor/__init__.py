@@ -16,6 +16,7 @@ from ..._process.session import SessionCommand
 from ...node._formatting.notices import STYLES, Notice
 from ...qdevice.systemd import Notifier
 from ..common import json_text, options, run, seconds_option, until_interrupted
+from ..common.mistakes import SingleOption, warn_about_shell_syntax
 from ..common.output import LossyOutput
 from ..common.tables import rendered, status_text
 from .hook import KINDS, Hook
@@ -39,12 +40,14 @@ def _parse_kinds(text: str) -> frozenset[str]:
     "--exec",
     "text",
     metavar="COMMAND",
+    cls=SingleOption,
     help="Run COMMAND at startup, on every change, and on exit. Only one instance runs at a time.",
 )
 @click.option(
     "--on",
     metavar="KIND,...",
     type=_parse_kinds,
+    cls=SingleOption,
     help=f"Run COMMAND only for these kinds of change: {', '.join(KINDS)}. The default is all of them.",
 )
 @seconds_option("--exec-timeout", 30.0, "Kill COMMAND if it runs for longer than SECONDS.")
@@ -90,6 +93,8 @@ def command(
             hook_command = SessionCommand(text, shell=shell)
         except ValueError as error:
             raise click.UsageError(f"--exec: {error}") from None
+        if not shell:
+            warn_about_shell_syntax(text)
         # The hook must keep running even if nobody is reading our output.
         show = partial(_show, LossyOutput().line, as_json)
         all_events = frozenset().union(*KINDS.values())

@@ -19,6 +19,7 @@ from ...qdevice.commands import reusing_supervisors
 from ...qdevice.record import open_recorder, runtime_directory
 from ...qdevice.systemd import Notifier
 from ..common import FAILED, json_text, options, printable, run, seconds_option, until_interrupted, utc_now
+from ..common.mistakes import warn_about_shell_syntax
 from ..common.output import LossyOutput
 
 _MIN_SECONDS: Final = 0.01
@@ -60,7 +61,8 @@ def _parse_requirement(text: str) -> int | None:
 @seconds_option(
     "--timeout",
     3.0,
-    "Kill a command if it runs for longer than SECONDS, and count it as failed.",
+    "Kill a command if it runs for longer than SECONDS, and count it as failed. "
+    "The limit is at most half the time until the vote's deadline.",
     minimum=_MIN_SECONDS,
     maximum=_MAX_SECONDS,
 )
@@ -120,6 +122,9 @@ def command(
         vote = Commands(commands, require)
     except ValueError as error:
         raise click.UsageError(str(error)) from None
+    if not shell:
+        for line in command_lines:
+            warn_about_shell_syntax(line)
     reporter = _Reporter(name, as_json)
     logging.getLogger("votequorum_ipc").addHandler(_WarningHandler(reporter.output))
     run_device = partial(

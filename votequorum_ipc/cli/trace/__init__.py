@@ -18,8 +18,10 @@ from ...dissect import changes, wireshark
 from ...errors import CsError
 from ...trace import recording
 from ...trace.messages import Client, Seen, SeenCall, Trouble
+from ...trace.programs import UNKNOWN_NAME
 from ...trace.tracer import Tracer
 from ..common import DEFAULT_TIMEOUT, Seconds, fail, options, print_error, run_without_loop
+from ..common.mistakes import SingleOption
 from .report import Report, TraceLines, TraceObjects, TraceSummary
 from .server import find_server
 
@@ -101,6 +103,7 @@ class _ServiceName(click.Choice):  # type: ignore[type-arg]  # not generic befor
     "--read",
     metavar="FILE",
     type=click.Path(path_type=Path, exists=True, dir_okay=False),
+    cls=SingleOption,
     help="Replay a recording (pcap or pcapng) instead of tracing.",
 )
 @click.option("--dissector", is_flag=True, help="Print a Wireshark dissector for recordings, and exit.")
