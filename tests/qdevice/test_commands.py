@@ -298,3 +298,12 @@ async def test_commands_run_concurrently(tmp_path: Path) -> None:
     await trio.run_process(["mkfifo", str(tmp_path / "fifo")])
     texts = [f"echo > {tmp_path}/fifo", f"cat {tmp_path}/fifo"]
     assert await Commands([Command(text, timeout=30, shell=True) for text in texts])(view())
+
+
+async def test_reason_ignores_finishing_order() -> None:
+    """A device logs each new reason."""
+    vote = Commands([Command("false 1", timeout=30), Command("false 2", timeout=30)])
+    await vote(view())
+    reason = vote.reason
+    vote.outcomes = vote.outcomes[::-1]
+    assert vote.reason == reason

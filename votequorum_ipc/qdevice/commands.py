@@ -100,7 +100,7 @@ class Commands:
             if not outcome.succeeded:
                 failures.append(f"{outcome.command}: {outcome.detail}")
         total = len(self.outcomes)
-        return "; ".join([f"{total - len(failures)} of {total} commands succeeded", *failures])
+        return "; ".join([f"{total - len(failures)} of {total} commands succeeded", *sorted(failures)])
 
 
 @contextlib.contextmanager
