@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import ipaddress
+import os
 import re
 import shlex
+import signal
 import socket
 import subprocess
 import sys
@@ -13,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from harness.cluster import Cluster
-from harness.host import ROOT
+from harness.host import ROOT, Host
 from harness.markdown import code_blocks
 from harness.waiting import DEADLINE, eventually
 
@@ -49,6 +52,28 @@ def test_floating_ip_is_added_and_removed(cluster3: Cluster, address: str) -> No
             finally:
                 script.terminate()
         eventually(lambda: f"{address} " not in shown())
+
+
+@pytest.mark.parametrize("name", ["SIGHUP", "SIGQUIT", "SIGUSR1", "SIGUSR2"])
+def test_signal_removes_floating_ip(host: Host, tmp_path: Path, name: str) -> None:
+    """`run` releases the lock when the script exits, so the address must be gone by then."""
+    signum = signal.Signals[name]
+
+    def has_address() -> bool:
+        return "192.0.2.77" in host.run(["ip", "address", "show", "dev", "lo"], check=True).stdout
+
+    argv = host.command(
+        ["env", "--default-signal", f"--chdir={tmp_path}", str(EXAMPLE), "192.0.2.77/32", "lo"]
+    )
+    with subprocess.Popen(argv, start_new_session=True) as script:
+        try:
+            eventually(has_address)
+            script.send_signal(signum)
+            assert script.wait(DEADLINE) == -signum
+            assert not has_address()
+        finally:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(script.pid, signal.SIGKILL)
 
 
 def test_documented_commands_run(cluster3: Cluster, tmp_path: Path) -> None:

@@ -20,7 +20,7 @@ import pytest
 import trio
 
 from harness.config import Config
-from harness.host import ROOT
+from harness.host import ROOT, Host
 from harness.waiting import DEADLINE, eventually, eventually_async
 from tests.cli.command import run_cli, start
 from tests.cli.forkserver import Started
@@ -361,6 +361,17 @@ def test_example_hook_holds_virtual_ip_while_quorate(start_daemon: StartDaemon, 
         process.terminate()
         assert process.wait(DEADLINE) == 0
         assert not has_address()
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("address", ["2001:DB8::A/64", "2001:0db8:0::1/64", "192.0.2.10/255.255.255.0"])
+def test_example_hook_accepts_any_spelling(host: Host, address: str) -> None:
+    """`ip` prints these addresses differently."""
+    for state, expected in [("quorate", 1), ("quorate", 1), ("not quorate", 0), ("unknown", 0)]:
+        variables = [f"QUORUM_STATE={state}", "QUORUM_MEMBERS=1", "QUORUM_NODE_ID=1"]
+        host.run(["env", *variables, str(EXAMPLES / "floating-address"), address, "lo"], check=True)
+        shown = host.run(["ip", "address", "show", "dev", "lo"], check=True).stdout
+        assert shown.count("scope global") == expected
 
 
 @pytest.fixture
