@@ -22,7 +22,7 @@ from typing import Any
 import pytest
 import trio
 
-from examples.qdevice import redis_lease
+from examples.qdevice import http_endpoint, redis_lease
 from examples.qdevice.http_endpoint import Endpoint
 from examples.qdevice.ping_gateway import ping_gateway
 from examples.qdevice.redis_lease import RedisStore, encode_command
@@ -64,7 +64,11 @@ class Witness(http.server.BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         self.asked.append(self.path)
-        self.send_response(self.answers[-1])
+        if self.path.startswith("/guarded"):
+            self.send_response(302)
+            self.send_header("Location", "/login")
+        else:
+            self.send_response(self.answers[-1])
         self.end_headers()
 
     def log_message(self, *_: Any) -> None:
@@ -107,6 +111,32 @@ async def test_http_example_votes_only_on_status_200(witness: Service) -> None:
     for status in (503, 404, 204):
         witness.answers.append(status)
         assert not await decision(view(2))
+
+
+async def test_http_example_keeps_query(witness: Service) -> None:
+    assert await Endpoint(witness.url + "?cluster=a#top")(view(1))
+    assert witness.asked == ["/alive?cluster=a&node=1&members=1"]
+
+
+async def test_http_example_rejects_login_page(witness: Service) -> None:
+    with pytest.raises(OSError, match=r"redirected to another page: .*/login"):
+        await Endpoint(witness.url.replace("alive", "guarded"))(view(1))
+
+
+@pytest.mark.parametrize(
+    ("target", "counts"),
+    [
+        ("https://witness.example/alive?node=1", True),
+        ("https://witness.example/alive", True),
+        ("https://www.witness.example/alive/?node=1", True),
+        ("https://witness.example/maintenance?node=1", False),
+        ("https://witness.example/alive?node=1&login", False),
+        ("https://login.example/alive", False),
+        ("http://witness.example/alive", False),
+    ],
+)
+def test_http_example_redirect_targets(target: str, counts: bool) -> None:
+    assert http_endpoint._is_same_page("http://witness.example/alive?node=1", target) == counts
 
 
 async def test_http_vote_example_raises_for_a_bad_url() -> None:

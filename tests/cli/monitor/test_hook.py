@@ -449,13 +449,16 @@ async def test_mail_example_reports_quorum_loss(
 
 @pytest.fixture
 def received() -> Iterator[tuple[str, list[dict[str, Any]]]]:
-    """Run an HTTP server, and yield its URL and a list that collects the posted requests."""
+    """Run an HTTP server, and yield its URL and a list that collects the posted requests.
+
+    A path such as /404 selects the status of the response.
+    """
     posted: list[dict[str, Any]] = []
 
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             posted.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
-            self.send_response(204)
+            self.send_response(int(self.path[1:] or 204))
             self.end_headers()
 
         def log_message(self, *_: Any) -> None:
@@ -484,6 +487,17 @@ async def test_webhook_posts_each_change(received: tuple[str, list[dict[str, Any
             otherwise=lambda: f"the webhook is called twice; outcomes: {printer.outcomes}",
         )
     assert [each["state"] for each in posted] == ["quorate", "not quorate", "unknown"]
+
+
+@pytest.mark.extended
+@pytest.mark.skipif(not shutil.which("curl"), reason="curl is not installed")
+@pytest.mark.parametrize(
+    ("status", "code"), [(200, 0), (302, 0), (303, 0), (301, 1), (307, 1), (308, 1), (404, 22)]
+)
+def test_webhook_exit_status(received: tuple[str, list[dict[str, Any]]], status: int, code: int) -> None:
+    url, _ = received
+    result = subprocess.run([EXAMPLES / "webhook", f"{url}{status}"], input=b"{}", check=False)
+    assert result.returncode == code
 
 
 @pytest.mark.extended
