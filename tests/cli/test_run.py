@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import pty
 import re
 import shutil
 import signal
@@ -14,7 +15,7 @@ import pytest
 
 from harness.host import ROOT
 from harness.waiting import DEADLINE
-from tests.cli.command import COMMAND, ENVIRONMENT, run_cli
+from tests.cli.command import COMMAND, ENVIRONMENT, run_cli, start
 from tests.running.support import IGNORES_SIGTERM, Run, shorten_timeouts
 from votequorum_ipc.blocking import Cmap
 from votequorum_ipc.testing import DeviceConfig, SimulatedClusterProxy, simulated_cluster_in_thread
@@ -133,6 +134,31 @@ def test_orphaned_children_are_terminated(threaded_cluster: SimulatedClusterProx
     )
     assert (done.stdout, done.returncode) == ("works\n", 0)
     assert "sh exited with status 0; terminated 1 of its child processes" in done.stderr
+
+
+@pytest.mark.sweep
+@pytest.mark.parametrize("cause", ["quorum loss", "SIGTERM"])
+def test_cleanup_without_time_limit(threaded_cluster: SimulatedClusterProxy, cause: str) -> None:
+    options = ["--stop-within", "inf", "--cleanup", "echo cleaned"]
+    script = "trap 'sleep 0.1; echo stopped; exit 0' TERM; echo works; while :; do sleep 0.1; done"
+    with Run(threaded_cluster.address(1), *options, "--", "sh", "-c", script) as run:
+        run.expect_stdout("works")
+        if cause == "SIGTERM":
+            run.send(signal.SIGTERM)
+        else:
+            threaded_cluster.partition({1}, {2, 3})
+        run.expect_stdout("stopped")
+        run.expect_stdout("cleaned")
+
+
+def test_waiting_run_exits_on_hangup(unused_address: str) -> None:
+    keyboard, terminal = pty.openpty()
+    words = ("run", "--address", unused_address, "true")
+    with start(*words, stdin=terminal, has_terminal=True) as process:
+        os.close(terminal)
+        assert b"waits" in os.read(keyboard, 4096)
+        os.close(keyboard)
+        assert process.wait(DEADLINE) == 128 + signal.SIGHUP
 
 
 def test_failed_cleanup_exits_125(threaded_cluster: SimulatedClusterProxy) -> None:

@@ -344,7 +344,7 @@ def stop_and_clean_up(tree: ProcessTree, job: Job, deadline: float) -> str:
         return ""
 
     cleanup_time = job.stop_within / 2
-    tree.terminate_all(deadline - cleanup_time)
+    tree.terminate_all(math.inf if deadline == math.inf else deadline - cleanup_time)
     # The cleanup command always gets at least `cleanup_time` seconds, even if the processes were slow to
     # exit.
     deadline = max(deadline, boottime() + cleanup_time)

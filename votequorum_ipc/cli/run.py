@@ -106,6 +106,7 @@ class _Runner:
         self._name = command[0]
         self._output = LossyOutput()
         self._notifier = Notifier()
+        self._exit_signals = _exit_signals()
         self._exit_signal: int | None = None
         """The signal that told us to exit, if it arrived while the command wasn't running."""
         job = Job(
@@ -160,7 +161,7 @@ class _Runner:
         async for signum in signals:
             if self._command.running and signum != signal.SIGTERM:
                 self._command.send_signal(signal.Signals(signum))
-            elif _is_exit_signal(signum):
+            elif signum in self._exit_signals:
                 if self._command.running:
                     self._exit_signal = None
                 else:
@@ -193,8 +194,10 @@ class _Runner:
         run_blocking(release())
 
 
-def _is_exit_signal(signum: int) -> bool:
-    if signum == signal.SIGHUP:
-        # Without a terminal, SIGHUP is conventionally a request to reload.
-        return os.isatty(0)
-    return signum in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
+def _exit_signals() -> set[int]:
+    """Return the signals that mean "exit". Call this at startup, because `isatty` fails after a hangup."""
+    signals: set[int] = {signal.SIGTERM, signal.SIGINT, signal.SIGQUIT}
+    # Without a terminal, SIGHUP is conventionally a request to reload.
+    if os.isatty(0):
+        signals.add(signal.SIGHUP)
+    return signals
