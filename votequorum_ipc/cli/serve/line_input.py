@@ -7,6 +7,7 @@ settings are restored on exit even if that thread is still reading.
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import sys
 import termios
@@ -20,6 +21,7 @@ import trio
 
 PROMPT: Final = "> "
 _HISTORY_LENGTH: Final = 1000
+_FOREGROUND_POLL_INTERVAL: Final = 0.25
 _CLEAR_LINE: Final = "\r\x1b[K"
 
 Completer = Callable[[Sequence[str]], Sequence[str]]
@@ -39,6 +41,8 @@ class LineInput:
 
     async def next_line(self) -> str:
         """Return the next line including its newline, or "" at end of file."""
+        while _is_background_job():  # noqa: ASYNC110 - a shell need not send a signal for `fg`
+            await trio.sleep(_FOREGROUND_POLL_INTERVAL)
         self._is_reading = True
         try:
             return await trio.to_thread.run_sync(self._read, abandon_on_cancel=True)
@@ -47,7 +51,13 @@ class LineInput:
 
     def _read(self) -> str:
         if self._readline is None:
-            return sys.stdin.readline()
+            try:
+                return sys.stdin.readline()
+            except OSError as error:
+                # nohup opens stdin for writing only, and a background job can outlive its terminal.
+                if error.errno in (errno.EBADF, errno.EIO):
+                    return ""
+                raise
         try:
             return input(PROMPT) + "\n"
         except EOFError:
@@ -68,7 +78,7 @@ class LineInput:
 @contextlib.contextmanager
 def open_line_input(complete: Completer) -> Iterator[LineInput]:
     """Set up line input for the duration of a `with` block."""
-    if not (sys.stdin.isatty() and sys.stdout.isatty()):
+    if not (sys.stdin.isatty() and sys.stdout.isatty()) or _is_background_job():
         yield LineInput(None)
         return
     try:
@@ -104,6 +114,14 @@ def open_line_input(complete: Completer) -> Iterator[LineInput]:
             _history_path().parent.mkdir(parents=True, exist_ok=True)
             readline.write_history_file(_history_path())
         termios.tcsetattr(sys.stdin, termios.TCSADRAIN, terminal_settings)
+
+
+def _is_background_job() -> bool:
+    """Return whether reading or configuring the terminal would suspend this process, and so the cluster."""
+    try:
+        return os.tcgetpgrp(sys.stdin.fileno()) not in (0, os.getpgrp())
+    except OSError:  # stdin is not our controlling terminal.
+        return False
 
 
 def _history_path() -> Path:

@@ -1,0 +1,52 @@
+"""`serve` under nohup, and as a background job."""
+
+import os
+import pty
+import signal
+import subprocess
+
+import pytest
+
+from harness.waiting import DEADLINE, eventually
+from tests.cli.command import COMMAND, ENVIRONMENT, run_cli
+from votequorum_ipc.cli.serve.line_input import LineInput
+
+
+async def test_write_only_input_is_empty(monkeypatch):
+    """nohup replaces a terminal with such a file."""
+    with os.fdopen(os.open(os.devnull, os.O_WRONLY)) as stdin:
+        monkeypatch.setattr("sys.stdin", stdin)
+        assert await LineInput(None).next_line() == ""
+
+
+async def test_closed_terminal_is_empty(monkeypatch):
+    ours, theirs = pty.openpty()
+    os.close(theirs)
+    with os.fdopen(ours) as stdin:
+        monkeypatch.setattr("sys.stdin", stdin)
+        assert await LineInput(None).next_line() == ""
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("output", ["/dev/tty", "/dev/null"])
+def test_background_job_serves_until_fg(tmp_path, output):
+    """The job responds to clients, and reads commands once it is in the foreground."""
+    prefix = f"background-{os.getpid()}"
+    script = f'"$@" serve --nodes 1 --prefix {prefix} >{output} & echo $!; read line; fg'
+    argv = ["setsid", "--ctty", "sh", "-mc", script, "sh", *COMMAND]
+    environment = {**ENVIRONMENT, "XDG_STATE_HOME": str(tmp_path)}
+    keyboard, terminal = pty.openpty()
+    with subprocess.Popen(
+        argv, stdin=terminal, stdout=subprocess.PIPE, stderr=terminal, env=environment
+    ) as shell:
+        job = int(shell.stdout.readline())
+        try:
+            eventually(lambda: run_cli("status", "--address", f"@{prefix}-{{service}}").returncode == 0)
+            os.write(keyboard, b"\nexit\n")
+            assert shell.wait(DEADLINE) == 0
+        finally:
+            if shell.poll() is None:
+                os.kill(job, signal.SIGKILL)
+                shell.kill()
+            os.close(keyboard)
+            os.close(terminal)
