@@ -176,6 +176,38 @@ def test_risky_change_prompts_on_terminal(shm_daemon: Daemon, answer: str, code:
     ours(shm_daemon, "delete", "--yes", key)
 
 
+@pytest.mark.extended
+def test_prompt_stays_out_of_json(shm_daemon: Daemon) -> None:
+    keyboard, terminal = pty.openpty()
+    for change in ("set logging.example u8 1", "delete logging.example"):
+        words = ("cmap", *change.split(), "--json")
+        with start(*words, stdin=terminal, stdout=subprocess.PIPE, host=shm_daemon.host) as process:
+            os.write(keyboard, b"y\n")
+            assert process.wait(DEADLINE) == 0
+            assert process.stdout
+            assert json.load(process.stdout)
+    os.close(terminal)
+    os.close(keyboard)
+
+
+@pytest.mark.sweep
+@pytest.mark.parametrize("words", ["my.key str -xyz", "my.key str -hello", "my.key str -at5", "-key u8 1"])
+def test_set_rejects_embedded_option(unused_address: str, words: str) -> None:
+    result = run_cli("cmap", "set", "--address", unused_address, *words.split())
+    assert result.returncode == 64
+    assert "put -- before it" in result.stderr
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    ("words", "value"),
+    [("str -- -xyz", "-xyz"), ("str -abc", "-abc"), ("str --a=b", "--a=b"), ("i8 -5 -y", -5)],
+)
+def test_set_keeps_leading_hyphen(examples: Daemon, words: str, value: object) -> None:
+    result = ours(examples, "set", "--json", "example.new", *words.split())
+    assert json.loads(result.stdout)["value"] == value
+
+
 def test_setting_read_only_key_prints_error(shm_daemon: Daemon) -> None:
     refused = ours(shm_daemon, "set", "--yes", "nodelist.local_node_pos", "u32", "3")
     assert (refused.returncode, refused.stderr.count("\n")) == (1, 1)

@@ -178,8 +178,21 @@ def list_keys(prefixes: tuple[str, ...], binary: bool, target: _Target) -> None:
     _print_keys(target.run(read), binary=binary, as_json=target.as_json)
 
 
-# Ignore unknown options so that VALUE can start with "-".
-@command.command("set", context_settings={"ignore_unknown_options": True})
+class _SetCommand(click.Command):
+    """Rejects an argument from which click would remove an option, as it removes -y from "-xyz"."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        # Check before the options take effect, or "-hello" would print the help and exit with status 0.
+        parsed, _, _ = self.make_parser(ctx).parse_args(list(args))
+        for name, metavar in (("key", "KEY"), ("text", "VALUE")):
+            word = parsed.get(name)
+            if isinstance(word, str) and word not in args and not ctx.resilient_parsing:
+                ctx.fail(f"{metavar} looks like an option; put -- before it")
+        return super().parse_args(ctx, args)
+
+
+# Ignore unknown options so that VALUE can be a negative number.
+@command.command("set", cls=_SetCommand, context_settings={"ignore_unknown_options": True})
 @click.argument("key", metavar="KEY")
 @click.argument("kind", metavar="TYPE", type=click.Choice(list(TYPE_NAMES)))
 @click.argument("text", metavar="VALUE")
@@ -189,14 +202,15 @@ def set_key(key: str, kind: str, text: str, yes: bool, target: _Target) -> None:
     """Set KEY to VALUE, creating the key if necessary.
 
     TYPE is i8, u8, i16, u16, i32, u32, i64, u64, flt, dbl, str or bin. For bin, VALUE is a file name, or -
-    for standard input. This command asks for confirmation if the change would alter corosync's behavior.
+    for standard input. Put -- before a string that starts with a hyphen. This command asks for confirmation
+    if the change would alter corosync's behavior.
     """
     type_ = TYPE_NAMES[kind]
     value = _parse_value(type_, text)
     if isinstance(value, bytes) and len(value) > VALUE_MAXLEN:
         fail(InvalidParam(f"value must be at most {VALUE_MAXLEN} bytes"), as_json=target.as_json)
     if target.name == "cmap" and not yes:
-        _confirm_live_keys([key], f"Set it to {printable(text)}?")
+        _confirm_live_keys([key], f"Set it to {printable(text)}?", as_json=target.as_json)
     target.run(lambda cmap: cmap.set(key, value, type_))
     line = key_line(key, type_, value, binary=True)
     print_result(line, key_json(key, type_, value), as_json=target.as_json)
@@ -253,7 +267,7 @@ def delete_keys(keys: tuple[str, ...], prefix: bool, yes: bool, target: _Target)
 
     found = target.run(expand_prefixes) if prefix else list(keys)
     if not yes:
-        _confirm_live_keys(found, "Delete?")
+        _confirm_live_keys(found, "Delete?", as_json=target.as_json)
     target.run(delete)
     text = "\n".join(f"Deleted: {printable(key)}" for key in found)
     print_result(text, {"deleted": found}, as_json=target.as_json)
@@ -314,7 +328,7 @@ def _print_change(change: KeyChange, *, binary: bool, as_json: bool) -> None:
         click.echo(f"{event}> {key_line(change.key, kind, value, binary=binary)}")
 
 
-def _confirm_live_keys(keys: Iterable[str], question: str) -> None:
+def _confirm_live_keys(keys: Iterable[str], question: str, *, as_json: bool) -> None:
     """Prompt before modifying keys that affect the running daemon.
 
     Exit with status 1 if the user declines, or if stdin is not a terminal.
@@ -325,7 +339,8 @@ def _confirm_live_keys(keys: Iterable[str], question: str) -> None:
     names = printable(", ".join(live_keys))
     if not sys.stdin.isatty():
         exit_with_error(f"changing {names} affects the running corosync; use --yes to confirm")
-    click.confirm(f"Changing {names} affects the running corosync immediately. {question}", abort=True)
+    prompt = f"Changing {names} affects the running corosync immediately. {question}"
+    click.confirm(prompt, abort=True, err=as_json)
 
 
 def _is_live(key: str) -> bool:
