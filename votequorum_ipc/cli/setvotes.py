@@ -72,6 +72,8 @@ async def _resolve_node(node: int | str, address: str | None) -> int:
         return node
     status = await cluster_status(address)
     matches = [configured for configured in status.configured if configured.name == node]
+    if not matches:
+        matches = [each for each in status.configured if not each.name and each.address == node]
     if len(matches) == 1:
         return matches[0].node_id
     known = ", ".join(map(_node_label, status.configured)) or "none"

@@ -170,8 +170,8 @@ def _ids_and_names(nodes: Iterable[Member | ConfiguredNode]) -> set[str]:
     identifiers = set()
     for node in nodes:
         identifiers.add(str(node.node_id))
-        if node.name:
-            identifiers.add(node.name)
+        if name := node.name or node.address:
+            identifiers.add(name)
     return identifiers
 
 

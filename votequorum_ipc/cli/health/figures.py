@@ -57,7 +57,9 @@ def figures_of(overview: Overview, status: ClusterStatus, off: Collection[str] =
     """
     # If the user passes an unset shell variable, we get "". Drop it, or it would match every unnamed node.
     off = set(off) - {""}
-    off_ids = {node.node_id for node in status.missing if node.name in off or str(node.node_id) in off}
+    off_ids = {
+        node.node_id for node in status.missing if off & {node.name or node.address, str(node.node_id)}
+    }
     list_was_read = "cmap" not in overview.errors
 
     votes = status.info.total_votes if status.info else None
