@@ -346,3 +346,22 @@ def test_member_without_provider_is_named(start_cluster: StartCluster) -> None:
     warning = ("health", "--timeout", str(DEADLINE), "--warning", "votes=3:")
     assert votequorum_ipc(cluster[1], *warning).returncode == HealthState.WARNING
     assert votequorum_ipc(cluster[1], *warning, "--critical", "margin=1:").returncode == HealthState.UNKNOWN
+
+
+@pytest.mark.sweep
+@pytest.mark.parametrize("option", ["--critical", "--warning"])
+async def test_unused_threshold_is_named(option: str) -> None:
+    """The device is on standby, so it has neither `device_votes` nor `margin`."""
+    async with simulated_cluster(2, device=DeviceConfig(votes=1)) as cluster:
+        cluster.qdevice(1, False)
+        cluster.qdevice(2, True)
+        result = await health(cluster, option, "device_votes=1:", option, "votes=1:", "-w", "margin=")
+    assert result.returncode == 0
+    assert f"{option} has no effect: device_votes |" in result.stdout
+    assert result.stdout.count("no effect") == 1
+
+
+def test_outage_names_no_unused_threshold(unused_address: str) -> None:
+    result = CliRunner().invoke(app, ["health", "-c", "votes=1:", "--address", unused_address])
+    assert result.exit_code == 3
+    assert "no effect" not in result.output

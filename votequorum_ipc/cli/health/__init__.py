@@ -7,6 +7,7 @@ errors and internal errors are reported as UNKNOWN.
 from __future__ import annotations
 
 import sys
+from dataclasses import replace
 from typing import Any, NoReturn
 
 import click
@@ -122,11 +123,22 @@ def command(
     overview = run_without_loop(_read_overview(address, timeout), as_json=as_json)
     state_if_down = HealthState.CRITICAL if critical_if_down else HealthState.UNKNOWN
     health = judged(overview, {**FIGURES, **dict(warning)}, dict(critical), state_if_down, off)
+    health = _note_unused_thresholds(health, "--warning", dict(warning))
+    health = _note_unused_thresholds(health, "--critical", dict(critical))
     if as_json:
         print_json_result(health.as_json())
     else:
         click.echo(printable(health.line()))
     context.exit(health.state)
+
+
+def _note_unused_thresholds(health: Health, option: str, ranges: dict[str, str]) -> Health:
+    """Name the user's thresholds for metrics that don't apply to this node."""
+    unused = [name for name, text in ranges.items() if text and name not in health.figures]
+    if not unused or health.error is not None:
+        return health
+    note = f"not measured, so {option} has no effect: {', '.join(unused)}"
+    return replace(health, sentences=[*health.sentences, note])
 
 
 async def _read_overview(address: str | None, timeout: float) -> Overview:
