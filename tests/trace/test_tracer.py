@@ -10,6 +10,7 @@ import select
 import shutil
 import subprocess
 import sys
+import tempfile
 import time
 from pathlib import Path
 from unittest.mock import Mock
@@ -374,3 +375,24 @@ def test_failed_scan_is_not_a_server_exit(monkeypatch, tmp_path):
     monkeypatch.setattr(discovery, "SHM_DIRECTORY", str(tmp_path / "missing"))
     with Tracer(os.getpid()) as tracer, pytest.raises(NoResources, match="cannot list connections"):
         tracer.poll()
+
+
+def test_server_crash_shows_pending_call():
+    """The server leaves the connection's files behind."""
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as server, Tracer(server.pid) as tracer:
+        tracer.poll()
+        directory = tempfile.mkdtemp(prefix=f"qb-{server.pid}-{os.getpid()}-9-", dir="/dev/shm")
+        with FakeConnection(directory=directory) as fake:
+            fake.request()
+            seen = until(tracer, lambda _: len(tracer) == 1)
+            server.kill()
+            server.wait()
+            seen += until(tracer, lambda _: tracer.server_exited)
+            seen += tracer.poll()
+    assert [call.error for call in with_layout(seen, GETINFO)] == ["no answer"]
+
+
+@pytest.mark.parametrize("credentials", [(33, 33), (0, 0), None])
+def test_refusal_is_not_stated_as_fact(credentials):
+    """A permitted client that disconnects immediately looks the same."""
+    assert "or disconnected" in discovery._explain_refusal(credentials, is_corosync=True)

@@ -275,7 +275,7 @@ def _wait_for_ring_files(directory: int, timeout: float) -> str:
     """Wait until corosync has created all of a connection's files, and return the name of the service.
 
     Raises:
-        FileNotFoundError: If the directory was removed, which means that corosync refused the connection.
+        FileNotFoundError: If the directory was removed, because the connection was refused or has closed.
         TimeoutError: If the files are still incomplete after `timeout` seconds.
     """
     deadline = time.monotonic() + timeout
@@ -312,8 +312,11 @@ def _explain_refusal(credentials: _Credentials | None, *, is_corosync: bool) -> 
     if not is_corosync:
         return "was refused, or disconnected before it could be traced"
     if credentials is None:
-        return "was refused and has since exited"
+        return "was refused, or disconnected before it could be traced, and has since exited"
     uid, gid = credentials
     if uid == 0 or gid == 0:
         return "was refused because corosync was not ready, or disconnected before it could be traced"
-    return f"was refused: uidgid in corosync.conf allows neither uid {uid} nor gid {gid}"
+    return (
+        f"was refused because uidgid in corosync.conf allows neither uid {uid} nor gid {gid}, "
+        "or disconnected before it could be traced"
+    )

@@ -105,16 +105,18 @@ class Tracer:
             self._last_stall_check = started
             records += self._check_flow_control(now)
         for directory, connection in list(self._connections.items()):
+            # A server that crashes leaves its directories behind.
+            is_closed = directory in closed or self.server_exited
             try:
                 records += connection.poll(now)
-                if directory in closed:
+                if is_closed:
                     records += connection.unanswered(now)
                 elif check_stalls:
                     records += connection.stalls(now)
             except MessageError as error:
                 records.append(Trouble(now, connection.client, f"cannot be traced: {error}"))
-                closed.add(directory)
-            if directory in closed:
+                is_closed = True
+            if is_closed:
                 self._connections.pop(directory).close()
         if records:
             self._last_activity = started
