@@ -33,7 +33,7 @@ from votequorum_ipc.trace.messages import Client, Program, SeenCall, Trouble
 from votequorum_ipc.trace.recording import Recorder
 from votequorum_ipc.wire import cpg, votequorum
 
-from .command import as_nobody, on_host, start, votequorum_ipc
+from .command import as_nobody, on_host, run_cli, start, votequorum_ipc
 
 
 def replay_lines(name: str, *options: str) -> list[str]:
@@ -396,3 +396,36 @@ def test_control_characters_are_escaped(tmp_path):
     assert "a\\x1b[2J[7]" in output
     assert output.replace("\n", "").isprintable()
     assert output.count("\n") == 2
+
+
+@pytest.mark.sweep
+@pytest.mark.parametrize("options", ["--changes", "--slow 0.5 --json"])
+def test_filtered_problems_go_to_stderr(tmp_path, options):
+    """Each is reported once per program and kind."""
+    recorder = Recorder(tmp_path / "file")
+    for pid, name, text in [
+        (7, "a", "2 unread"),
+        (8, "a", "30 unread"),
+        (8, "a", "was refused"),
+        (9, "b", "2 unread"),
+    ]:
+        recorder.add(Trouble(1, Client(Program(pid, name), "quorum"), text))
+    recorder.close()
+    result = run_cli("trace", "--read", str(tmp_path / "file"), *options.split())
+    assert (result.returncode, result.stdout) == (0, "")
+    warnings = [line.partition("warning: ")[2] for line in result.stderr.splitlines()]
+    assert warnings == ["a[7]: 2 unread", "a[8]: was refused", "b[9]: 2 unread"]
+
+
+@pytest.mark.sweep
+@pytest.mark.parametrize(("client", "warns"), [("corosync-cmapctl", True), ("1234", False)])
+def test_client_filter_reports_unidentified_gap(tmp_path, client, warns):
+    """A program that has exited has no name, but we still know its pid."""
+    recorder = Recorder(tmp_path / "file")
+    recorder.add(Trouble(1, Client(Program(7, "?"), ""), "was refused"))
+    recorder.add(Trouble(1, Client(Program(8, "other"), ""), "was refused"))
+    recorder.close()
+    result = run_cli("trace", "--read", str(tmp_path / "file"), "--client", client)
+    assert result.stdout == ""
+    assert ("?[7]: was refused" in result.stderr) == warns
+    assert "other[8]" not in result.stderr

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import signal
 import time
 from collections.abc import Iterable, Iterator
@@ -48,6 +49,14 @@ class Filter:
 
     def wants(self, client: Client) -> bool:
         """Return whether to trace a client."""
+        if self.selects(client):
+            return True
+        # If we missed both the connection and the program's name, it may be a program that --client names.
+        is_unidentified = not client.service and client.program.name == UNKNOWN_NAME
+        return is_unidentified and not all(name.isdecimal() for name in self.clients)
+
+    def selects(self, client: Client) -> bool:
+        """Return whether a client matches --service and --client."""
         # If a connection was refused, we don't know which service it was for, so we ignore --service.
         if self.services and client.service and client.service not in self.services:
             return False
@@ -56,7 +65,9 @@ class Filter:
         return client.program.name in self.clients or str(client.program.pid) in self.clients
 
     def shows(self, seen: Seen) -> bool:
-        """Return whether a record matches the --changes, --errors and --slow filters."""
+        """Return whether a record of a traced client or of the server passes the filters."""
+        if seen.client.program.name == UNKNOWN_NAME and not self.selects(seen.client):
+            return False
         if isinstance(seen, SeenCall):
             return self._shows_call(seen)
         if self.only_changes or self.min_seconds is not None:
@@ -156,6 +167,7 @@ def _process(
     batches: Iterable[Batch], selection: Filter, report: Report, output: Path | None, *, include_past: bool
 ) -> None:
     recorder = None
+    warned: set[tuple[str, str]] = set()
     for now, records in batches:
         if not include_past:
             records = [seen for seen in records if seen.at]
@@ -167,10 +179,21 @@ def _process(
         for seen in records:
             if selection.shows(seen):
                 report.show(seen)
+            elif isinstance(seen, Trouble):
+                _warn_once(seen, warned)
         report.tick(now)
     report.finish()
     if recorder is not None:
         recorder.close()
+
+
+def _warn_once(trouble: Trouble, warned: set[tuple[str, str]]) -> None:
+    """Report a problem that a filter hides, once per program and kind. It may explain a missing call."""
+    program = trouble.client.program
+    kind = (program.name, re.sub(r"\d+", "", trouble.text))
+    if kind not in warned:
+        warned.add(kind)
+        print_error(f"warning: {program}: {trouble.text}", "trace")
 
 
 def _replay(path: Path, selection: Filter) -> Iterator[Batch]:
@@ -181,9 +204,9 @@ def _replay(path: Path, selection: Filter) -> Iterator[Batch]:
             yield seen.at, [seen]
     # Refused connections have no service, so they pass any --service.
     accepted = [client for client in clients if client.service]
-    if selection.services and not any(selection.wants(client) for client in accepted):
+    if selection.services and not any(selection.selects(client) for client in accepted):
         _report_no_match("services", {client.service for client in accepted})
-    if selection.clients and not any(selection.wants(client) for client in clients):
+    if selection.clients and not any(selection.selects(client) for client in clients):
         _report_no_match("clients", {client.program.name for client in clients})
 
 
