@@ -7,13 +7,14 @@ from __future__ import annotations
 
 import itertools
 import math
+import re
 import textwrap
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from rich.cells import set_cell_size
+from rich.cells import cell_len, set_cell_size
 from rich.text import Text
 
 from .._util.printing import pluralize, printable
@@ -58,7 +59,12 @@ _LATE_AFTER: Final = 2 * POLL_INTERVAL + 0.5
 _MIN_COUNTS_WIDTH: Final = 20
 """We reserve this many columns for the vote counts, so that the bar isn't resized when the counts change."""
 
-_COLUMN_WIDTHS: Final = {"node": 24, "state": 10, "votes": 7, "device": 16}
+_MIN_COLUMN_WIDTHS: Final = (23, 9, 6, 15)
+"""The widths of the node table's columns: name, state, votes and device. They grow to fit their cells."""
+
+_MIN_NAME_WIDTH: Final = 16
+_LINKS_WIDTH: Final = 21
+"""We shorten the names, down to `_MIN_NAME_WIDTH`, to leave this much space for the links."""
 
 Lines = list[Text]
 
@@ -187,23 +193,44 @@ def nodes_table(rows: Sequence[NodeRow], selected: int | None, width: int, heigh
     if len(visible) < len(rows):
         links_title += f"    {first + 1} to {first + len(visible)} of {len(rows)}"
     header = NodeRow(0, "Node", "State", "Votes", "Device", links_title)
-    table = [Text(_row_text(" ", header), "bold")]
+    widths = _column_widths(rows, width)
+    table = [Text(_row_text(" ", header, widths), "bold")]
     for row in visible:
         if row.node_id == selected:
-            table.append(Text(_row_text(">", row), f"{row.style} reverse".strip()))
+            table.append(Text(_row_text(">", row, widths), f"{row.style} reverse".strip()))
         else:
-            table.append(Text(_row_text(" ", row), row.style))
+            table.append(Text(_row_text(" ", row, widths), row.style))
     return [_truncate(line, width) for line in table]
 
 
-def _row_text(marker: str, row: NodeRow) -> str:
+def _column_widths(rows: Sequence[NodeRow], width: int) -> list[int]:
+    widths = list(_MIN_COLUMN_WIDTHS)
+    for row in rows:
+        for column, text in enumerate((row.name, row.state, row.votes, row.device)):
+            widths[column] = max(widths[column], cell_len(text))
+    separators = len("> ") + len(widths)
+    available = width - separators - sum(widths[1:]) - _LINKS_WIDTH
+    widths[0] = min(widths[0], max(available, _MIN_NAME_WIDTH))
+    return widths
+
+
+def _row_text(marker: str, row: NodeRow, widths: Sequence[int]) -> str:
     cells = [marker]
-    for text, width in zip(
-        (row.name, row.state, row.votes, row.device), _COLUMN_WIDTHS.values(), strict=True
-    ):
-        cells.append(set_cell_size(text, width - 1))
+    name = _shorten(row.name, widths[0])
+    for text, width in zip((name, row.state, row.votes, row.device), widths, strict=True):
+        cells.append(set_cell_size(text, width))
     cells.append(row.links)
     return " ".join(cells)
+
+
+def _shorten(name: str, width: int) -> str:
+    """Shorten a name such as "alpha.example.com (1) *", but keep the node id and what follows it."""
+    if cell_len(name) <= width:
+        return name
+    suffix = "…"
+    if node_id := re.search(r" \(\d+\)( \*)?$", name):
+        suffix += node_id[0]
+    return set_cell_size(name, max(width - cell_len(suffix), 0)) + suffix
 
 
 def _node_name(node: ConfiguredNode) -> str:
