@@ -89,6 +89,12 @@ def test_mapped_file_uses_one_descriptor(memory, path):
     assert path not in Path("/proc/self/maps").read_text()
 
 
+def test_unclosed_mapping_is_collected(memory, path):
+    """Ctrl-C can interrupt a blocking call before it has closed every file."""
+    with assert_no_leaks():
+        open_memory(path, 8192, trusted=True)
+
+
 def test_closed_mapping_ignores_reused_descriptor(memory, path):
     with Path(path).open("r+b") as file:
         mapped = MappedMemory(file.fileno(), 8192)

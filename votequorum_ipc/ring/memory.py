@@ -20,6 +20,7 @@ import ctypes
 import mmap
 import os
 import struct
+import weakref
 from collections.abc import Iterable
 from typing import Any, Final, Protocol
 
@@ -80,6 +81,8 @@ class MappedMemory(Memory):
             self._fd = os.dup(fd)
         except OSError as error:
             raise _mapping_failed(error) from error
+        self._close_fd = weakref.finalize(self, os.close, self._fd)
+        self._close_fd.atexit = False  # other exit handlers still use the connection
         self.min_length = _min_length(size)
         with memoryview(self.content) as view, view[: size - size % WORD] as whole:
             self.words = whole.cast("I")
@@ -97,10 +100,8 @@ class MappedMemory(Memory):
     def close(self) -> None:
         self.words.release()
         self.content.close()
-        fd = self._fd
         self._fd = -1  # so that `length` can never move the position of another file
-        if fd >= 0:
-            os.close(fd)
+        self._close_fd()
 
 
 class GuardedMemory(Memory):
