@@ -29,6 +29,7 @@ from votequorum_ipc import (
     NotSupported,
     Security,
     Votequorum,
+    blocking,
 )
 from votequorum_ipc import cmap as cmap_module
 from votequorum_ipc._runtime.backend import move_on_after, sleep
@@ -160,6 +161,12 @@ async def test_get_all(cmap):
 async def test_get_all_accepts_generator(cmap):
     keys = (f"nodelist.node.{index}.nodeid" for index in (0, 2))
     assert await cmap.get_all(keys) == {"nodelist.node.0.nodeid": 1, "nodelist.node.2.nodeid": 3}
+
+
+def test_get_all_generator_may_use_handle(threaded_cluster):
+    with blocking.Cmap.initialize(address=threaded_cluster.address(1)) as cmap:
+        keys = (key for prefix in ["totem.cluster_"] for key in cmap.keys(prefix))
+        assert cmap.get_all(keys) == {"totem.cluster_name": "simulated"}
 
 
 async def test_get_all_warns_about_string(cmap):

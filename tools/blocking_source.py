@@ -116,8 +116,15 @@ def _property(node: ast.AnnAssign, docstring: str) -> str:
     )
 
 
+def _argument(parameter: ast.arg) -> str:
+    """Return the expression that passes a parameter on to the async client."""
+    if parameter.annotation is not None and ast.unparse(parameter.annotation).startswith("Iterable["):
+        return f"self._evaluated({parameter.arg})"
+    return parameter.arg
+
+
 def _method(node: ast.AsyncFunctionDef, class_name: str) -> str:
-    arguments = [argument.arg for argument in [*node.args.posonlyargs, *node.args.args][1:]]
+    arguments = [_argument(argument) for argument in [*node.args.posonlyargs, *node.args.args][1:]]
     arguments += [f"{argument.arg}={argument.arg}" for argument in node.args.kwonlyargs]
     call = f"{node.name}({', '.join(arguments)})"
 

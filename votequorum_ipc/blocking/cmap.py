@@ -88,7 +88,7 @@ class Cmap(Handle[KeyChange]):
 
         A bare string causes a warning, because each of its characters counts as a key.
         """
-        return self._run(self._handle.get_all(keys), timeout)
+        return self._run(self._handle.get_all(self._evaluated(keys)), timeout)
 
     def get_or_none(self, key: str, *, timeout: float | None = None) -> Value | None:
         """Return the value of a key, or None if the key does not exist."""

@@ -8,7 +8,7 @@ times out, the coroutine is cancelled, and the handle remains usable.
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Callable, Coroutine, Iterable, Iterator
 from typing import Any, Generic, Self, TypeVar
 
 from .._runtime.blocking_backend import close_blocking, run_blocking, timeout_error
@@ -94,6 +94,13 @@ class Handle(Generic[EventT]):
 
     def _event_timeout(self, timeout: float, operation: str) -> Timeout:
         return self._with_hint(Timeout(f"next_event received nothing from corosync within {timeout:g} s"))
+
+    @staticmethod
+    def _evaluated(items: Iterable[T]) -> Iterable[T]:
+        """Run an iterator before a call takes the lock, because the iterator may use this handle too."""
+        if isinstance(items, Iterator):
+            return list(items)
+        return items
 
     def _dispatch_timeout(self, timeout: float, operation: str) -> Timeout:
         return self._with_hint(Timeout(f"dispatch of corosync's events did not finish within {timeout:g} s"))
