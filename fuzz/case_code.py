@@ -6,6 +6,7 @@ import enum
 import math
 import re
 import struct
+import sys
 from types import SimpleNamespace
 from typing import Any, Final
 
@@ -26,6 +27,9 @@ _LEGACY_NAMES: Final = {"Event": cases.SendEvent}
 _FLOAT_NAMES: Final = {"inf": math.inf, "nan": math.nan, "math": math, "struct": struct}
 """The names with which hypothesis prints floats that aren't finite."""
 
+_MAX_PLAIN_SIZE: Final = 200
+"""Smaller integers and strings, in bytes, bypass hypothesis's slow dispatch. A huge integer has no `repr`."""
+
 
 class NotReplayable(Exception):
     """The code of a case can't be evaluated."""
@@ -36,6 +40,9 @@ class _Printer(RepresentationPrinter):
 
     def pretty(self, obj: object, **options: Any) -> None:
         kind = type(obj)
+        if kind in (int, str) and sys.getsizeof(obj) < _MAX_PLAIN_SIZE:
+            self.text(repr(obj))
+            return
         if getattr(cases, kind.__name__, kind) is not kind:
             # `IMPORT` hides the target's own class, as with `Read` or `Close`.
             self.text("target_module.")
@@ -45,6 +52,12 @@ class _Printer(RepresentationPrinter):
             self.text(repr(obj))
         else:
             super().pretty(obj, **options)
+
+    def repr_call(self, func_name: str, args: Any, kwargs: Any, **options: Any) -> None:
+        # hypothesis would print a message's fields twice, the first time to see whether they fit on a line.
+        if any(type(argument) is dict and len(repr(argument)) > self.max_width for argument in args):
+            options["force_split"] = True
+        super().repr_call(func_name, args, kwargs, **options)
 
 
 def _enum_code(member: enum.Enum) -> str:

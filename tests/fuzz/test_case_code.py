@@ -48,7 +48,7 @@ def test_long_list_is_printed_at_once(wrap, item):
     pretty = RepresentationPrinter.pretty
     with mock.patch.object(RepresentationPrinter, "pretty", autospec=True, side_effect=pretty) as spy:
         assert_rebuilds(case)
-    assert spy.call_count < 20
+    assert spy.call_count <= 5
 
 
 @pytest.mark.parametrize("wrap", [list, in_frame])
