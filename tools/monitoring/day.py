@@ -49,7 +49,8 @@ class Day:
         self._cluster = cluster
         self._votes = True
         link = partial(cluster.link, 1, 2, 1)
-        flapping = {3.2 + number / 15: partial(link, connected=bool(number % 2)) for number in range(8)}
+        # One change per step, because the alert needs three failures in 15 minutes.
+        flapping = {3.25 + number / 30: partial(link, connected=bool(number % 2)) for number in range(14)}
         self.events: dict[float, Callable[[], None]] = {
             **flapping,
             6.0: partial(cluster.kill, 3),
@@ -111,7 +112,8 @@ async def _observers(
     async with contextlib.AsyncExitStack() as stack:
         found = {}
         for node, name in NAMES.items():
-            observer = await stack.enter_async_context(Observer(cluster.address(node)))
+            # The timeout is long, so that a busy machine leaves no gaps in the samples.
+            observer = await stack.enter_async_context(Observer(cluster.address(node), seconds=60))
             found[name] = observer, CorosyncCollector(lambda: _LATEST[0])
         yield found
 

@@ -101,7 +101,7 @@ def draw(query: Query, file: Path) -> None:
         axes = _axes(figure, "state-timeline", len(rows), len(rows) + 1, 0, _COLUMNS)
         _states(axes, alerts_of(query))
         _finish(axes, "Alerts: when their expressions hold on some node")
-        figure.savefig(file, metadata={"Date": None})
+        figure.savefig(file, metadata={"Creator": None, "Date": None})
         plt.close(figure)
 
 
