@@ -15,11 +15,16 @@ from votequorum_ipc.trace.tracer import Tracer
 pytestmark = pytest.mark.extended
 
 CLIENT = """
-import signal
-from votequorum_ipc.blocking import Quorum
+import trio
+from votequorum_ipc.ipc import connect
+from votequorum_ipc.wire.quorum import GETQUORATE
 
-with Quorum.initialize() as quorum:
-    signal.pause()
+async def main():
+    async with await connect("quorum") as connection:
+        await connection.request(GETQUORATE.encode())
+        await trio.sleep_forever()
+
+trio.run(main)
 """
 
 
@@ -32,7 +37,7 @@ def recording(tmp_path, monkeypatch):
 
 
 def test_complete_trace_replaces_recording(shm_daemon, recording, tmp_path, monkeypatch):
-    """The client stays connected until it is traced, so that load doesn't matter."""
+    """The client's only connection stays open until it is traced, so that load doesn't matter."""
     traced = threading.Event()
 
     class NotifyingTracer(Tracer):
