@@ -8,11 +8,13 @@
 | owner | time | what it bounds |
 |---|---|---|
 | `Timeouts` | `response` | corosync's silence in a query, and the retries of a rejected or unusable one |
-| | `decision` | the wait for a pending quorum decision |
+| | `decision` | the wait for a pending quorum decision, or for a request that may be deferred |
 | | `poll_interval` | the delay between two queries of a loop |
-| | `max_age`, `recent_age` | a result's age when its query ends, and when it is reused |
+| | `max_age` | a result's age when its query ends, as does the token timeout |
+| | `recent_age` | a result's age when it is reused |
 | `Liveness` | start of the query or its retries | the deadlines for `response` and `decision`, across calls |
-| | `next_query` | the wait for a notification |
+| | `next_query` | the wait for a notification, or the delay before reconnecting |
+| | `_confirmed_at` | the reuse of the last result, which ends `recent_age` later |
 | | grace period | how long a query delays a cancellation |
 | `Absence` | length of a hang or suspend | trust in the ring, which ends at the token timeout |
 | `Poller` | `queried_at` | how long a view or a timed-out handshake counts as recent |
