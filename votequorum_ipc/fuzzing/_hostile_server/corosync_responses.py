@@ -92,12 +92,15 @@ class SimulatedResponder(Responder):
         super().__init__(service, plausible=True)
         self._node = node
         self._handler = node.service(service.name)
-        self._inbox = _Inbox(credentials, max_msg_size, self._on_event)
+        self._inbox = _Inbox(credentials, max_msg_size, self._on_response, self._on_event)
         self._client = cast(ServerConnection, self._inbox)
         self._measured_keys: set[str] = set()
+        self._responses: list[bytes] | None = None
+        """The responses to the request that is being processed, or None between requests."""
         self._handler.connected(self._client)
 
     def close(self) -> None:
+        self.on_deferred_response = None
         with contextlib.suppress(CsError):
             self._handler.disconnected(self._client)
             self._node.settle()
@@ -114,12 +117,25 @@ class SimulatedResponder(Responder):
             # A command that fails must have no effect, or the client's retry would fail too.
             return [Outgoing(self._service, expected, zeros(expected, changes["error"]))]
 
-        self._handler.process(self._client, data)
-        self._node.settle()
-        responses = [Outgoing(self._service, expected, raw) for raw in self._inbox.take_responses()]
+        responses = [Outgoing(self._service, expected, raw) for raw in self._process(data)]
         if expected is cmap.ITER_NEXT_RESPONSE and "key_name" in changes:
             self._copy_key(responses[0].fields().get("key_name", ""), changes["key_name"])
         return [response.changed(changes) for response in responses]
+
+    def _process(self, data: bytes) -> list[bytes]:
+        self._responses = []
+        try:
+            self._handler.process(self._client, data)
+            self._node.settle()
+            return self._responses
+        finally:
+            self._responses = None
+
+    def _on_response(self, data: bytes) -> None:
+        if self._responses is not None:
+            self._responses.append(data)
+        elif self.on_deferred_response is not None:
+            self.on_deferred_response(data)
 
     def _on_event(self, data: bytes) -> None:
         candidates = self._service.candidates(data, from_server=True)
@@ -158,23 +174,21 @@ class SimulatedResponder(Responder):
 
 
 class _Inbox:
-    """Stands in for a `ServerConnection`, and collects what a service sends."""
+    """Stands in for a `ServerConnection`, and passes on what a service sends."""
 
-    def __init__(self, credentials: Credentials, max_msg_size: int, notify: Callable[[bytes], None]) -> None:
+    def __init__(
+        self,
+        credentials: Credentials,
+        max_msg_size: int,
+        respond: Callable[[bytes], None],
+        notify: Callable[[bytes], None],
+    ) -> None:
         self.credentials = credentials
         self.max_msg_size = max_msg_size
+        self.respond = respond
         self.notify = notify
         self.closed = False
         self.counts: collections.Counter[str] = collections.Counter()
-        self._responses: list[bytes] = []
-
-    def respond(self, message: bytes) -> None:
-        self._responses.append(message)
 
     def close(self) -> None:
         self.closed = True
-
-    def take_responses(self) -> list[bytes]:
-        responses = self._responses
-        self._responses = []
-        return responses

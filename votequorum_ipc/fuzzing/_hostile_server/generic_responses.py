@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import collections
 import contextlib
+from collections.abc import Callable
 from typing import Any, Final
 
 import construct as c
@@ -49,6 +50,8 @@ class Responder:
     def __init__(self, service: ServiceMessages, *, plausible: bool) -> None:
         self.events: collections.deque[Outgoing] = collections.deque()
         """The events that have yet to be sent."""
+        self.on_deferred_response: Callable[[bytes], None] | None = None
+        """Receives a response that was not ready when `respond` returned."""
         self._service = service
         self._plausible = plausible
         self._request_fields: dict[str, Any] = {}

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from ...daemon.transport import ServerTransport
 from ...errors import CsError
 from ...strategies import AlmostValid, ControlLie, Frame, RingLie
-from ...strategies.actions import Act, Action, Damage, Reply, Say, SendEvent
+from ...strategies.actions import Act, Action, Changes, Damage, Reply, Say, SendEvent
 from ...wire import Layout, ServiceMessages, service_messages
 from ...wire.setup import TRANSPORT_SHM
 from .._hostile_client.raw_connection import SharedFiles
@@ -82,6 +82,8 @@ class RequestHandler:
             self.stop_receiving()
             self.sock.shutdown(socket.SHUT_RDWR)
         self._respond(action, correct, expected)
+        if expected is not None and not correct:
+            self._respond_later(action, expected, effects.changes)
         if action is Act.CLOSE or action is Act.ANSWER_AND_CLOSE:
             raise Disconnect
 
@@ -110,6 +112,16 @@ class RequestHandler:
             with contextlib.suppress(CsError):
                 if self.transport.respond(response.data):
                     self.session.sent.append(response)
+
+    def _respond_later(self, action: Action, expected: Layout, changes: Changes) -> None:
+        """Send a response once it is ready. For example, a shutdown waits for the votes of other clients."""
+        is_replaced = bool(self._responses(action, [], expected))
+
+        def respond(data: bytes) -> None:
+            if not is_replaced:
+                self._respond(action, [Outgoing(self.service, expected, data).changed(changes)], expected)
+
+        self.responder.on_deferred_response = respond
 
     def _apply_side_effect(self, action: Action) -> None:
         match action:
