@@ -10,7 +10,7 @@ import trio
 from harness.waiting import DEADLINE, eventually
 from votequorum_ipc import TrackType
 from votequorum_ipc.addresses import locate
-from votequorum_ipc.blocking import Cmap, Cpg
+from votequorum_ipc.blocking import Cfg, Cmap, Cpg
 from votequorum_ipc.fuzzing._hostile_server.connection import ScriptedServer
 from votequorum_ipc.fuzzing._hostile_server.session import Session
 from votequorum_ipc.fuzzing.attacker import Attacker
@@ -106,3 +106,15 @@ def test_connection_notifies_stats_tracker():
         stats.track_add("stats.ipcs.", TrackType.ADD | TrackType.DELETE | TrackType.PREFIX)
         other.perform([Connect(0, "quorum")])
         assert stats.next_event(timeout=DEADLINE).key.startswith("stats.ipcs.service")
+
+
+def test_reload_notifies_tracker():
+    with (
+        healthy_server() as server,
+        Cmap.initialize(address=server.address) as cmap,
+        Cfg.initialize(address=server.address) as cfg,
+    ):
+        cmap.track_add("config.reload_in_progress", TrackType.ADD | TrackType.MODIFY)
+        cfg.reload_config(timeout=DEADLINE)
+        values = [cmap.next_event(timeout=DEADLINE).new for _ in range(2)]
+    assert values == [1, 0]

@@ -17,6 +17,7 @@ from ...daemon.engine import Engine
 from ...daemon.network import SimulatedNetwork
 from ...daemon.node.keys import Key
 from ...daemon.node.local import LocalNode
+from ...daemon.node.reload import reload_nodes
 from ...daemon.services.base import NodeService
 from ...daemon.simulation import NODE_SERVICES
 from ...errors import CsError, Library
@@ -47,7 +48,7 @@ class SimulatedNode:
         engine = Engine(config, self._changed)
         engine.model.up(*config.nodeids)
         engine.model.settle()
-        local = LocalNode(engine, _NODEID, self._transport, SimulatedNetwork(), lambda: None)
+        local = LocalNode(engine, _NODEID, self._transport, SimulatedNetwork(), self._reload)
         local.changed()
         self._services = {service.name: service(local) for service in NODE_SERVICES}
         return local
@@ -75,6 +76,9 @@ class SimulatedNode:
         engine = self.local.engine
         if not engine.model.is_settled:
             engine.apply(engine.model.settle)
+
+    def _reload(self) -> None:
+        reload_nodes(self.local.engine, [self.local], lambda: self.local.config)
 
     def _changed(self) -> None:
         if _NODEID in self.local.engine.model.nodes:
