@@ -48,6 +48,11 @@ def warnings_for(script, services=None, action="error"):
         (Fault("quorum", EVENT, Act.NEVER), "an event only supports"),
         (Fault("quorum", EVENT, 0.5), "an event only supports"),
         (Fault("quorum", HANDSHAKE, Act.CLOSE), "the handshake only supports"),
+        (Fault("quorum", RESPONSE, {"quorate": -1}), "-1 doesn't fit the field 'quorate'"),
+        (Fault("quorum", RESPONSE, {"error": TryAgain}), "doesn't fit the field 'error'"),
+        (Fault("quorum", EVENT, {"quorate": 2**32}), "doesn't fit"),
+        (Fault("votequorum", "getinfo response", {"qdevice_name": "x" * 300}), "doesn't fit"),
+        (Fault("quorum", HANDSHAKE, Emit(EVENT, {"quorate": "1"})), "doesn't fit"),
     ],
 )
 def test_mistaken_fault_warns(fault, expected):
@@ -59,7 +64,7 @@ def test_mistaken_fault_warns(fault, expected):
     ("message", "effects"),
     [
         (RESPONSE, [{"error": CsErrorCode.TRY_AGAIN}, Emit(EVENT, {}), Happening("heal"), *Act, 1, 0.5]),
-        (EVENT, [{"quorate": 0}, Emit(EVENT, {})]),
+        (EVENT, [{"quorate": 2**31 - 1, "view_list": (1, 2)}, Emit(EVENT, {})]),
         (HANDSHAKE, [{"error": -13}, Emit(EVENT, {}), Act.ANSWER_LAST]),
     ],
 )

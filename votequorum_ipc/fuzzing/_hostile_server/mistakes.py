@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import reprlib
 from collections.abc import Mapping, Sequence
+
+import construct as c
 
 from ...addresses import KNOWN_SERVICES
 from ...errors import CsErrorCode
 from ...strategies import Happening, ServerScript
-from ...strategies.actions import CONNECTION, Act, Emit, Fault
+from ...strategies.actions import CONNECTION, Act, Changes, Emit, Fault
 from ...strategies.services import resolve_services, select_names
-from ...wire import Kind, ServiceMessages
+from ...strategies.values import named_fields
+from ...wire import Kind, Layout, ServiceMessages
+from ...wire.fields import CharArray, MarCpgName, MarName, accepts
 
 
 def find_mistakes(script: ServerScript, served: Sequence[ServiceMessages]) -> list[str]:
@@ -32,19 +37,30 @@ def _check_fault(fault: Fault, services: Mapping[str, ServiceMessages]) -> None:
     if not all(isinstance(name, str) for name in (fault.service, fault.message)):
         raise ValueError("the names must be strings, such as 'quorum' and 'getquorate response'")
     select_names("service", fault.service, services)
-    layouts = services[fault.service].layouts
-    kinds = {str(layout): layout.kind for layout in layouts if layout.kind is not Kind.REQUEST}
+    layouts = {str(layout): layout for layout in services[fault.service].layouts}
+    kinds = {name: layout.kind for name, layout in layouts.items() if layout.kind is not Kind.REQUEST}
     select_names("response or event", fault.message, [CONNECTION, *kinds])
     if isinstance(fault.effect, Emit):
         select_names("event", [fault.effect.message], kinds)
+        _check_values(layouts[fault.effect.message], fault.effect.changes)
+    elif isinstance(fault.effect, dict):
+        if fault.message != CONNECTION:
+            _check_values(layouts[fault.message], fault.effect)
     elif problem := _effect_problem(fault.effect, kinds.get(fault.message)):
         raise ValueError(problem)
 
 
+def _check_values(layout: Layout, changes: Changes) -> None:
+    """Check numbers and names. Whether any other value fits can depend on the rest of the message."""
+    for name, field in named_fields(layout).items():
+        value_type = field.subcon if isinstance(field, c.Default) else field
+        is_simple = isinstance(value_type, c.FormatField | CharArray | MarName | MarCpgName)
+        if is_simple and name in changes and not accepts(field, changes[name]):
+            raise ValueError(f"{reprlib.repr(changes[name])} doesn't fit the field {name!r}")
+
+
 def _effect_problem(effect: object, kind: Kind | None) -> str | None:
     """Return why a kind of message doesn't support an effect. For the handshake, `kind` is None."""
-    if isinstance(effect, dict):
-        return None
     if isinstance(effect, CsErrorCode | Exception | type):  # A `CsErrorCode` would count as a delay.
         return "to send an error, the effect must be {'error': code}"
     if kind is None and effect is not Act.ANSWER_LAST:
