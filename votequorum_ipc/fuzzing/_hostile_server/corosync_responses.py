@@ -1,6 +1,7 @@
 """The normal behavior of a hostile server for corosync's services: that of node 1 in a simulated cluster.
 
 We use the simulator's services without its listeners, so that the script can intercept every message.
+The cluster's clock doesn't follow real time, so a vote on a shutdown never times out.
 """
 
 from __future__ import annotations
