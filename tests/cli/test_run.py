@@ -161,6 +161,18 @@ def test_waiting_run_exits_on_hangup(unused_address: str) -> None:
         assert process.wait(DEADLINE) == 128 + signal.SIGHUP
 
 
+def test_detached_run_ignores_reload(unused_address: str) -> None:
+    """After `setsid`, standard input is a terminal that sends no SIGHUP when it closes."""
+    keyboard, terminal = pty.openpty()
+    with start("run", "--address", unused_address, "true", stdin=terminal, stderr=terminal) as process:
+        os.close(terminal)
+        assert b"waits" in os.read(keyboard, 4096)
+        os.close(keyboard)
+        process.send_signal(signal.SIGHUP)
+        process.terminate()
+        assert process.wait(DEADLINE) == 128 + signal.SIGTERM
+
+
 def test_failed_cleanup_exits_125(threaded_cluster: SimulatedClusterProxy) -> None:
     done = run_cli("run", "--address", threaded_cluster.address(1), "--cleanup", "exit 4", "true")
     assert "exit status 4" in done.stderr

@@ -106,7 +106,7 @@ class _Runner:
         self._name = command[0]
         self._output = LossyOutput()
         self._notifier = Notifier()
-        self._exit_signals = _exit_signals()
+        self._started_on_terminal = _stdin_is_controlling_terminal()
         self._exit_signal: int | None = None
         """The signal that told us to exit, if it arrived while the command wasn't running."""
         job = Job(
@@ -161,7 +161,7 @@ class _Runner:
         async for signum in signals:
             if self._command.running and signum != signal.SIGTERM:
                 self._command.send_signal(signal.Signals(signum))
-            elif signum in self._exit_signals:
+            elif self._is_exit_signal(signum):
                 if self._command.running:
                     self._exit_signal = None
                 else:
@@ -169,6 +169,13 @@ class _Runner:
                 self._notifier.notify(STOPPING="1")
                 main_scope.cancel()
                 return
+
+    def _is_exit_signal(self, signum: int) -> bool:
+        if signum == signal.SIGHUP:
+            # Without a terminal, SIGHUP is conventionally a request to reload. `isatty` alone isn't enough,
+            # because it fails after a hangup.
+            return self._started_on_terminal or os.isatty(0)
+        return signum in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
 
     def _log(self, message: str) -> None:
         self._output.error(f"{self._name} {message}")
@@ -194,10 +201,9 @@ class _Runner:
         run_blocking(release())
 
 
-def _exit_signals() -> set[int]:
-    """Return the signals that mean "exit". Call this at startup, because `isatty` fails after a hangup."""
-    signals: set[int] = {signal.SIGTERM, signal.SIGINT, signal.SIGQUIT}
-    # Without a terminal, SIGHUP is conventionally a request to reload.
-    if os.isatty(0):
-        signals.add(signal.SIGHUP)
-    return signals
+def _stdin_is_controlling_terminal() -> bool:
+    try:
+        os.tcgetpgrp(0)
+    except OSError:
+        return False
+    return True
