@@ -192,5 +192,12 @@ def test_empty_path_warns(create, path):
 
 @pytest.mark.filterwarnings("error")
 @pytest.mark.parametrize("path", [".", "quorum", Path("/mnt/quorum")])
-def test_explicit_path_does_not_warn(path):
+def test_explicit_path_does_not_warn(path, caplog):
     Lease(path)
+    assert not caplog.records
+
+
+@pytest.mark.filterwarnings("error")
+def test_empty_path_with_warnings_as_errors(caplog):
+    Lease(Path())
+    assert "working directory" in caplog.text

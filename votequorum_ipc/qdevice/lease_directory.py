@@ -10,6 +10,7 @@ import concurrent.futures
 import contextlib
 import errno
 import fcntl
+import logging
 import os
 import re
 import secrets
@@ -24,6 +25,8 @@ from ..handle import warn
 from ..retry import Backoff
 
 T = TypeVar("T")
+
+_log = logging.getLogger(__name__)
 
 # The initial and maximum delays between checks on the thread that accesses the file system, in seconds.
 _INITIAL_POLL_DELAY: Final = 0.001
@@ -50,11 +53,8 @@ class LeaseDirectory:
     """
 
     def __init__(self, directory: str | os.PathLike[str]) -> None:
-        if directory in ("", Path()):  # Probably an unset variable.
-            warn(
-                "the lease directory is an empty path, which means the working directory; unless all nodes "
-                "share that directory, two partitions can be quorate"
-            )
+        if directory in ("", Path()):  # Probably an unset variable. Path("") is the same as Path(".").
+            _warn_about_working_directory()
         self._directory = Path(directory)
         self._thread = threading.Thread()
         self._result: concurrent.futures.Future[Any] = concurrent.futures.Future()
@@ -211,3 +211,14 @@ def _open_file(path: Path | str, flags: int, dir_fd: int | None = None) -> Itera
         yield fd
     finally:
         os.close(fd)
+
+
+def _warn_about_working_directory() -> None:
+    try:
+        warn(
+            "the lease directory is the working directory, so two partitions can be quorate unless all nodes "
+            "share it; pass the absolute path of a shared directory"
+        )
+    except UserWarning as warning:
+        # The directory may well be shared, so the device must start even under `-W error`.
+        _log.warning("%s", warning)
