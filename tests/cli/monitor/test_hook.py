@@ -451,14 +451,19 @@ async def test_mail_example_reports_quorum_loss(
 def received() -> Iterator[tuple[str, list[dict[str, Any]]]]:
     """Run an HTTP server, and yield its URL and a list that collects the posted requests.
 
-    A path such as /404 selects the status of the response.
+    A path such as /404 selects the status of the response, and a query selects its Location header.
     """
     posted: list[dict[str, Any]] = []
 
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             posted.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
-            self.send_response(int(self.path[1:] or 204))
+            status, _, location = self.path[1:].partition("?")
+            self.send_response(int(status or 204))
+            if location == "https":
+                location = f"https://{self.headers['Host']}{self.path}"
+            if location:
+                self.send_header("Location", location)
             self.end_headers()
 
         def log_message(self, *_: Any) -> None:
@@ -497,6 +502,15 @@ async def test_webhook_posts_each_change(received: tuple[str, list[dict[str, Any
 def test_webhook_exit_status(received: tuple[str, list[dict[str, Any]]], status: int, code: int) -> None:
     url, _ = received
     result = subprocess.run([EXAMPLES / "webhook", f"{url}{status}"], input=b"{}", check=False)
+    assert result.returncode == code
+
+
+@pytest.mark.extended
+@pytest.mark.skipif(not shutil.which("curl"), reason="curl is not installed")
+@pytest.mark.parametrize(("path", "code"), [("302?https", 1), ("302?/thanks", 0), ("201?https", 0)])
+def test_webhook_redirect_target(received: tuple[str, list[dict[str, Any]]], path: str, code: int) -> None:
+    url, _ = received
+    result = subprocess.run([EXAMPLES / "webhook", url + path], input=b"{}", check=False)
     assert result.returncode == code
 
 
