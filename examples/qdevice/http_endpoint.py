@@ -4,7 +4,8 @@ Example: python http_endpoint.py https://witness.example/alive
 
 Protects against: a node staying active after it loses access to a service that it needs. You can also revoke
 a partition's vote remotely, by making the service return a status other than 200. A redirect only counts if
-it leads to the same page, as one from http to https does.
+it leads to the same page, as one from http to https does. That page may be on another host if the redirect
+keeps the path and the query, so choose a path that no login or maintenance server has.
 
 Does not protect against: a split in which the service returns 200 to both partitions. In a two-node cluster,
 BOTH NODES THEN STAY QUORATE. The service can prevent this by returning 200 to only one partition. To help it
