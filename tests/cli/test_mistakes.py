@@ -1,13 +1,16 @@
-"""Warnings about repeated options, and about shell syntax without a shell."""
+"""Warnings about repeated and ignored options, and about shell syntax without a shell."""
 
+import re
 import subprocess
+import sys
 
 import pytest
 
 from votequorum_ipc.cli.app import app
 from votequorum_ipc.cli.common.mistakes import warn_about_shell_syntax
+from votequorum_ipc.trace.recording import Recorder
 
-from .command import start
+from .command import run_cli, start
 
 
 @pytest.mark.parametrize(
@@ -84,3 +87,40 @@ def test_repeated_option_warns(name, option, value, capfd):
     assert capfd.readouterr().err == ""
     assert parse(option, "other", option, value) == expected
     assert f"{option} is repeated" in capfd.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("line", "ignored"),
+    [
+        ("monitor", []),
+        ("monitor --exec-timeout 30", ["--exec-timeout"]),
+        ("monitor --exec true --on quorum,membership --exec-timeout 20", []),
+        ("exporter", []),
+        ("exporter --listen 127.0.0.1:1 --tls-cert file --tls-key file", []),
+        ("exporter --textfile file --interval 5", []),
+        ("exporter --textfile file --once", []),
+        ("exporter --textfile file --listen 127.0.0.1:9664", ["--listen"]),
+        ("exporter --textfile file --tls-cert file --tls-key file", ["--tls-cert", "--tls-key"]),
+        ("exporter --once --listen 127.0.0.1:1 --interval 5", ["--listen", "--interval"]),
+        ("exporter --interval 5", ["--interval"]),
+    ],
+)
+def test_ignored_option_warns(line, ignored, unused_address, tmp_path, monkeypatch, capfd):
+    """The command starts anyway."""
+    name, *words = line.split()
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "file").touch()
+    monkeypatch.setattr("votequorum_ipc.cli.exporter.Certificates", lambda *_: None)
+    monkeypatch.setattr(f"votequorum_ipc.cli.{name}.run", lambda *_, **__: sys.exit("started"))
+    with pytest.raises(SystemExit, match="started"):
+        app.get_command(None, name).main([*words, "--address", unused_address])
+    assert re.findall(r"(\S+) has no effect", capfd.readouterr().err) == ignored
+
+
+def test_replay_warns_about_address(unused_address, tmp_path):
+    path = tmp_path / "empty.pcap"
+    Recorder(path).close()
+    assert run_cli("trace", "--read", str(path)).stderr == ""
+    result = run_cli("trace", "--read", str(path), "--address", unused_address)
+    assert result.returncode == 0
+    assert "--address has no effect with --read" in result.stderr

@@ -25,7 +25,7 @@ from .common import (
     seconds_option,
     until_interrupted,
 )
-from .common.mistakes import SingleOption
+from .common.mistakes import SingleOption, warn_if_passed
 from .common.output import LossyOutput
 
 DEFAULT_LISTEN: Final = "127.0.0.1:9664"
@@ -115,6 +115,7 @@ def command(
     if find_spec("prometheus_client") is None:
         exit_with_error(missing_package("the exporter", "prometheus_client", extra="exporter"))
     _check_tls_options(tls_cert, tls_key, tls_client_ca)
+    _warn_about_ignored_options(textfile, once)
     if textfile is not None:
         textfile = textfile.resolve()
         if textfile.exists() and not textfile.is_file():
@@ -136,6 +137,16 @@ def command(
         run(partial(until_interrupted, main, hang_up=textfile is not None), as_json=False)
     except OSError as error:
         exit_with_error(f"{error.strerror or error}: {error.filename or destination}")
+
+
+def _warn_about_ignored_options(textfile: Path | None, once: bool) -> None:
+    server_flags = ["--listen", "--tls-cert", "--tls-key", "--tls-client-ca"]
+    if once:
+        warn_if_passed([*server_flags, "--interval"], "with --once")
+    elif textfile is not None:
+        warn_if_passed(server_flags, "with --textfile")
+    else:
+        warn_if_passed(["--interval"], "without --textfile")
 
 
 def _check_tls_options(certificate: str | None, key: str | None, client_ca: str | None) -> None:

@@ -6,10 +6,11 @@ They aren't usage errors, because a service that an earlier release accepted mus
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any, Final
 
 import click
+from click.core import ParameterSource
 
 from .output import LossyOutput
 
@@ -40,6 +41,15 @@ class SingleOption(click.Option):
                 LossyOutput().error(f"warning: {self.opts[0]} is repeated, but only its last value is used")
             opts = {**opts, self.name: values[-1]}
         return super().handle_parse_result(ctx, opts, args)
+
+
+def warn_if_passed(flags: Collection[str], condition: str) -> None:
+    """Warn that those of `flags` that the user passed have no effect, for example "with --once"."""
+    context = click.get_current_context()
+    for param in context.command.params:
+        flag = param.opts[-1]
+        if flag in flags and context.get_parameter_source(str(param.name)) is ParameterSource.COMMANDLINE:
+            LossyOutput().error(f"warning: {flag} has no effect {condition}")
 
 
 def warn_about_shell_syntax(command_line: str) -> None:

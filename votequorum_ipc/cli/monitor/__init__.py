@@ -16,7 +16,7 @@ from ..._process.session import SessionCommand
 from ...node._formatting.notices import STYLES, Notice
 from ...qdevice.systemd import Notifier
 from ..common import json_text, options, run, seconds_option, until_interrupted
-from ..common.mistakes import SingleOption, warn_about_shell_syntax
+from ..common.mistakes import SingleOption, warn_about_shell_syntax, warn_if_passed
 from ..common.output import LossyOutput
 from ..common.tables import rendered, status_text
 from .hook import KINDS, Hook
@@ -79,6 +79,8 @@ def command(
     change in QUORUM_CHANGE, and both as JSON on standard input. See votequorum-ipc-monitor(1) for all
     variables.
     """
+    if text is None:
+        warn_if_passed(["--exec-timeout"], "without --exec")
     if live or demo:
         others = {"--exec": text, "--on": on, "--shell": shell, "--json": as_json}
         run_live(patience, address, live=live, demo=demo, others=others)
