@@ -55,9 +55,12 @@ DEVICE = ("device {", "model: net", "votes: 1", "}")
         (NAMED, "".join(NAMED.rsplit("name: n", 1)), ["nodes that can never join"]),
         (conf(2, *DEVICE), conf(2, "expected_votes: 3", *DEVICE), []),
         (conf(2, *EAGER_PAIR), conf(2, "expected_votes: 1", *EAGER_PAIR), []),
+        (conf(3, *DEVICE), conf(3, "expected_votes: 4", *DEVICE), []),
+        (conf(2, "wait_for_all: 1", *DEVICE), conf(2, "wait_for_all: 1", "expected_votes: 3", *DEVICE), []),
+        (conf(2, "two_node: 1"), conf(2, "two_node: 1", "expected_votes: 1"), ["quorum.expected_votes"]),
         (
-            conf(2, "wait_for_all: 1", *DEVICE),
-            conf(2, "wait_for_all: 1", "expected_votes: 3", *DEVICE),
+            conf(4, "expected_votes: 5", *DEVICE),
+            conf(4, "expected_votes: 3", *DEVICE),
             ["quorum.expected_votes"],
         ),
         (

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import chain
 from typing import Final
 
@@ -108,8 +108,12 @@ def _votes_needed_at_start(conf: CorosyncConf) -> int:
 
     A node expects at least its own votes, so the file matters most to the node with the fewest.
     """
-    cluster = HealthyCluster(conf.cluster)
-    lightest = min(conf.cluster.nodes, key=lambda node: node.votes)
+    config = conf.cluster
+    if (config.expected_votes or 0) > sum(node.votes for node in config.nodes):
+        # This only adds the device's votes early. Any other excess shows up as a different quorum.
+        config = replace(config, expected_votes=None)
+    cluster = HealthyCluster(config)
+    lightest = min(config.nodes, key=lambda node: node.votes)
     state = cluster.state_after_start((lightest.nodeid,), device_vote=False)
     if cluster.rules.wait_for_all:
         return state.db.us.expected_votes
