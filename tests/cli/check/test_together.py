@@ -9,7 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.check.configurations import conf, run, write
+from tests.check.configurations import conf, run, with_totem, write
+
+MISSPELLED = with_totem(conf(3), "tokn: 5000")
 
 QUORUM_OPTIONS = {
     "plain": [],
@@ -56,3 +58,19 @@ def test_lowest_expected_votes_are_checked(tmp_path: Path) -> None:
     lower = write(tmp_path, conf(3, "expected_votes: 2"), "b.conf")
     [report] = json.loads(run("--together", "--json", default, lower).stdout)
     assert (report["name"], report["exit_code"]) == (str(lower), 0)
+
+
+@pytest.mark.parametrize("position", range(3))
+def test_warning_of_any_file_is_shown(position: int, tmp_path: Path) -> None:
+    files = [write(tmp_path, conf(3), name) for name in ("a.conf", "b.conf")]
+    files.insert(position, write(tmp_path, MISSPELLED, "c.conf"))
+    [report] = json.loads(run("--together", "--json", *files).stdout)
+    [warning] = report["warnings"]
+    assert "tokn" in warning
+    assert "c.conf" in report["name"] + warning
+
+
+def test_shared_warning_is_shown_once(tmp_path: Path) -> None:
+    files = [write(tmp_path, MISSPELLED, name) for name in ("a.conf", "b.conf")]
+    [report] = json.loads(run("--together", "--json", *files).stdout)
+    assert len(report["warnings"]) == 1

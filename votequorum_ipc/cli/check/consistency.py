@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 import click
 
@@ -37,8 +38,15 @@ def representative(sources: Sequence[Source]) -> Source:
     """Choose which of several consistent files to check, so that their order doesn't affect the result.
 
     They can still differ in the expected votes that a node starts with. The lowest value is the least safe.
+    The result includes the warnings that only the other files have.
     """
-    return min(sources, key=lambda source: effective_rules(source.conf.cluster).initial_expected_votes(0))
+    chosen = min(sources, key=lambda source: effective_rules(source.conf.cluster).initial_expected_votes(0))
+    warnings = list(chosen.conf.warnings)
+    for source in sources:
+        for warning in source.conf.warnings:
+            if warning not in chosen.conf.warnings:
+                warnings.append(f"{source.name}: {warning}")
+    return replace(chosen, conf=replace(chosen.conf, warnings=tuple(warnings)))
 
 
 def _difference_json(difference: Difference) -> dict[str, object]:
