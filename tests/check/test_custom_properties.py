@@ -48,6 +48,16 @@ def test_named_node_in_large_cluster(nodeid: int, exit_code: int) -> None:
     assert check(ClusterConfig.of(7), properties=[prop], bounds=Bounds(faults=1)).exit_code == exit_code
 
 
+@pytest.mark.extended
+@pytest.mark.parametrize(("members", "exit_code"), [((2, 5), 3), ((1, 3, 6), 3), ((2, 9), 0)])
+def test_named_site_in_seven_nodes(members: tuple[int, ...], exit_code: int) -> None:
+    def is_isolated(situation: Situation) -> str | None:
+        return "isolated" if any(side.members == members for side in situation.partitions) else None
+
+    prop = Property("site", "", is_isolated)
+    assert check(ClusterConfig.of(7), properties=[prop], bounds=Bounds(faults=1)).exit_code == exit_code
+
+
 def test_properties_may_share_a_name() -> None:
     report = check(ClusterConfig.of(3), properties=[are_down(1), are_down(9)])
     assert [verdict.answer for verdict in report.verdicts_on("down")] == ["happens", "cannot happen"]

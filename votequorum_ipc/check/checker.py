@@ -266,7 +266,8 @@ def _custom_verdict(
         verdict = replace(verdict, not_looked_at=(*verdict.not_looked_at, omission))
     if not probe.hidden_example:
         return verdict
-    if not probe.is_complete or first.stopped is Stopped.INTERRUPTED:
+    is_large = len(first.successors.cluster.nodeids) > MAX_SMALL_CLUSTER
+    if is_large or first.stopped is Stopped.INTERRUPTED:
         text = f"the property depends on node ids, and holds in a skipped situation: {probe.hidden_example}"
         return replace(verdict, outcome=Reachability.UNSETTLED, text=text)
     bounds = first.bounds

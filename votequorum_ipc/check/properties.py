@@ -59,8 +59,8 @@ class Property:
     """A condition for `check` to search for.
 
     A condition may name particular nodes. With more than six nodes, however, the search only tries one of
-    several interchangeable nodes. If that hides an example, the verdict is "not settled", but a condition
-    that names two or more nodes can also end as "not found".
+    several interchangeable nodes. If that hides an example, the verdict is "not settled". With more than
+    eight nodes, an example for a condition that names several nodes can go unnoticed ("not found").
 
     Example::
 

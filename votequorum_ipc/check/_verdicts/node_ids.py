@@ -10,16 +10,19 @@ each position, which is enough for a property that names one node.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import cache, partial
-from itertools import chain, pairwise
-from typing import NamedTuple
+from itertools import pairwise
+from typing import Final, NamedTuple
 
 from ..events import Group
 from ..partitions import Side
 from ..properties import Property, Situation
-from ..successors import MAX_SMALL_CLUSTER, Successors
+from ..successors import Successors
+
+_MAX_PERMUTED_NODES: Final = 8
+"""With this many nodes, trying every permutation already takes about as long as the search itself."""
 
 
 class _Layout(NamedTuple):
@@ -43,20 +46,21 @@ class NodeIdProbe:
     def __init__(self, prop: Property, successors: Successors) -> None:
         self._cluster = successors.cluster
         classes = successors.symmetry.interchangeable_when_down(self._cluster.nodeids)
-        neighbors = list(chain.from_iterable(map(pairwise, classes)))
-        self.is_complete = not neighbors or len(self._cluster.nodeids) <= MAX_SMALL_CLUSTER
+        cycles = [members for members in classes if len(members) > 1]
+        self.is_complete = not cycles or len(self._cluster.nodeids) <= _MAX_PERMUTED_NODES
         if self.is_complete:
-            # Repeated swaps of neighbors produce every permutation.
-            renamings = [{first: second, second: first} for first, second in neighbors]
+            # Together, a rotation and a swap of two neighbors produce every permutation.
+            swaps = [members[:2] for members in cycles]
+            renamings = [_rotation([cycle]) for cycle in cycles + swaps]
         else:
-            renamings = [dict(neighbors) | {members[-1]: members[0] for members in classes}]
+            renamings = [_rotation(cycles)]
         self._renamers = [cache(partial(_rename, new_ids)) for new_ids in renamings]
         self._seen: set[tuple[_Layout, ...]] = set()
         self._situation = cache(self._new_situation)
 
         self.hidden_example: str | None = None
         self.watched = prop
-        if neighbors:
+        if cycles:
             look_at_change = prop.look_at_change and partial(self._look, prop.look_at_change)
             self.watched = replace(prop, look=partial(self._look, prop.look), look_at_change=look_at_change)
 
@@ -95,6 +99,14 @@ def _layout(situation: Situation) -> _Layout:
         (side.members, side.quorate, side.waiting_for_all, side.voted_for) for side in situation.partitions
     ]
     return _Layout(tuple(sides), situation.down, situation.timers_run, situation.device_works)
+
+
+def _rotation(cycles: Iterable[Sequence[int]]) -> dict[int, int]:
+    """Map each node id to the next one in its cycle."""
+    new_ids: dict[int, int] = {}
+    for cycle in cycles:
+        new_ids.update(pairwise([*cycle, cycle[0]]))
+    return new_ids
 
 
 def _rename(new_ids: dict[int, int], layout: _Layout) -> _Layout:
