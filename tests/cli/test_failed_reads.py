@@ -242,7 +242,7 @@ async def test_health_of_cluster_without_node_list(down: tuple[int, ...], exit_s
         async with Cmap.initialize(address=sibling(cluster.address(1), "cmap")) as cmap:
             keys = await cmap.keys("nodelist.")
         for key in keys:
-            cluster._publish(key, None)
+            cluster._node(1).icmap.put(key, None)
         result = await run(cluster, "health")
     assert result.returncode == exit_status, result
     assert "cannot read" not in result.stdout

@@ -56,7 +56,7 @@ async def test_minimum_mtu(totem: dict[str, str], encrypted_packets: int, minimu
         Observer(cluster.address(1), seconds=DEADLINE) as observer,
     ):
         for name in ("secauth", "crypto_cipher", "crypto_hash"):
-            cluster._publish(
+            cluster._node(1).icmap.put(
                 f"totem.{name}", Key.of(ValueType.STRING, totem[name]) if name in totem else None
             )
         cluster.set_statistic(1, "stats.knet.handle.tx_crypt_packets", encrypted_packets)
