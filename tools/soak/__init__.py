@@ -11,12 +11,12 @@ cluster is healed, the clients close their connections, and the following invari
   The same applies to the membership changes that `watch_quorum` reported.
 - `watch_quorum` reported each loss or gain of quorum that its daemon logged.
 - `getinfo` and `getquorate` raised no error other than `Library` and `TryAgain`.
-- No response or event reported quorum for a node with too few votes.
+- No `getinfo` response or event reported quorum for a node with too few votes.
 - The clients have removed the files that killed daemons left in /dev/shm, except for one idle connection.
 - No daemon has exited by itself, except because of a known bug in corosync.
 
-The last round isolates a node until it loses quorum. By then, each kind of call must have succeeded, and the
-trackers and watchers must have received events.
+The last round isolates a node until it loses quorum, and `getquorate` must report the loss and the recovery.
+By then, each kind of call must have succeeded, and the trackers and watchers must have received events.
 
 Modules:
 

@@ -72,6 +72,8 @@ class Client:
         self._errors = directory / f"client-{node.nodeid}-{number}.err"
         self._offset = 0
         self.checks: list[dict[str, Any]] = []
+        self.quorate: bool | None = None
+        """The latest result of `getquorate` that the client has reported."""
         argv = [sys.executable, "-m", "tools.soak.client"]
         if node.nodeid == DEVICE_NODE:
             argv.append("device")
@@ -97,6 +99,8 @@ class Client:
             message = json.loads(line)
             if message["kind"] == "check":
                 self.checks.append(message)
+            elif message["kind"] == "getquorate":
+                self.quorate = message["quorate"]
             yield message
 
     def request_check(self) -> None:
@@ -177,7 +181,9 @@ class Soak:
             return status is not None and not status.quorate
 
         eventually(has_lost_quorum, within=MEMBERSHIP_TIMEOUT, otherwise=self.cluster.describe)
+        self._expect_getquorate(node, quorate=False)
         self._heal()
+        self._expect_getquorate(node, quorate=True)
         time.sleep(MARGIN)  # A history may lack more recent events, such as the return of quorum.
         self._check()
         self.report.rounds += 1
@@ -347,6 +353,19 @@ class Soak:
         for client in clients:
             self._verify_resources(client)
         self._verify_histories()
+
+    def _expect_getquorate(self, node: Daemon, *, quorate: bool) -> None:
+        client = self._clients[node.nodeid]
+
+        def reported() -> bool:
+            self._restart_crashed()
+            self._read_reports()
+            return client.quorate == quorate
+
+        try:
+            eventually(reported, within=CHECK_TIMEOUT)
+        except DeadlineError:
+            self._add_violation(f"{client.name}: getquorate returned {client.quorate} instead of {quorate}")
 
     def _verify_resources(self, client: Client) -> None:
         if errors := client.errors():

@@ -4,8 +4,8 @@ A line on stdin makes the process close all connections, report its resource usa
 file, it reports once more and exits. The argument "asyncio" selects asyncio instead of trio, and "device"
 enables the quorum device.
 
-Reports are JSON lines on stdout. Their "kind" is "started", "check", "history", "watched", "too few votes"
-or "violation".
+Reports are JSON lines on stdout. Their "kind" is "started", "check", "history", "watched", "getquorate",
+"too few votes" or "violation".
 """
 
 from __future__ import annotations
@@ -68,6 +68,8 @@ class Client:
     def __init__(self, *, device: bool) -> None:
         self.counts: Counter[str] = Counter()
         self.slowest = 0.0
+        self._quorate: bool | None = None
+        """The latest result of `getquorate`."""
         self._too_few_votes: dict[str, Any] = {}
         """Describes the current run of responses that report quorum with too few votes."""
         self._roles: list[Callable[[], Awaitable[None]]] = [
@@ -124,8 +126,11 @@ class Client:
             report("violation", text=f"a call raised an error that no fault explains: {error!r}")
 
     async def _getquorate(self, quorum: Quorum) -> None:
-        await quorum.getquorate()
+        quorate = await quorum.getquorate()
         self.counts["getquorate responses"] += 1
+        if quorate != self._quorate:
+            self._quorate = quorate
+            report("getquorate", quorate=quorate)
 
     async def _getinfo(self, votequorum: Votequorum) -> None:
         sent = time.time()
