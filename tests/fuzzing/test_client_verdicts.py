@@ -2,12 +2,14 @@
 
 import math
 import sys
+import threading
 
 import pytest
 
-from harness.waiting import DEADLINE, eventually
+from harness.waiting import DEADLINE
 from votequorum_ipc.fuzzing import ProgramFailed, check_client
 from votequorum_ipc.fuzzing._check_client import against_hostile_server
+from votequorum_ipc.fuzzing._hostile_server.activity import Activity
 from votequorum_ipc.fuzzing._programs.memory import process_memory
 from votequorum_ipc.strategies import ServerScript
 from votequorum_ipc.wire.setup import CONNECTION_REQUEST
@@ -43,32 +45,40 @@ def test_report_fails_despite_status_0(unused_address, descriptor, line, tool):
 
 
 WAITS_FOR_DISCONNECT = """
-import pathlib, socket, sys
+import socket, sys
 sock = socket.socket(socket.AF_UNIX)
 sock.connect(sys.argv[1].format(service="quorum").replace("@", "\\0").ljust(108, "\\0"))
 sock.send(bytes.fromhex(sys.argv[2]))
-sock.recv(1)
-pathlib.Path(sys.argv[3]).touch()
 while sock.recv(65536):
     pass
 """
 
 
 @pytest.fixture
-def waiting_client(unused_address, tmp_path, monkeypatch):
-    """The command of a client that waits until it is disconnected. Its timeout expires once it waits."""
-    marker = tmp_path / "connected"
+def waiting_client(unused_address, monkeypatch):
+    """The command of a client that waits until it is disconnected.
+
+    Its timeout expires once the server waits for a request. The client can't signal that moment, because it
+    may receive the connection response before the server has recorded the connection.
+    """
+    server_waits = threading.Event()
+    wait_for_client = Activity.wait_for_client
     wait_for_exit = against_hostile_server.wait_for_exit
 
+    async def announce_wait(*args):
+        server_waits.set()
+        return await wait_for_client(*args)
+
     def expire_once(process, timeout):
-        eventually(marker.exists)
+        assert server_waits.wait(DEADLINE)
         monkeypatch.setattr(against_hostile_server, "wait_for_exit", wait_for_exit)
 
+    monkeypatch.setattr(Activity, "wait_for_client", announce_wait)
     monkeypatch.setattr(against_hostile_server, "wait_for_exit", expire_once)
     monkeypatch.setattr(against_hostile_server, "IDLE_TIMEOUT", 0)
     monkeypatch.setattr(process_memory, "healthy_runs", {})
     handshake = CONNECTION_REQUEST.encode(max_msg_size=8192).hex()
-    return [sys.executable, "-IS", "-c", WAITS_FOR_DISCONNECT, unused_address, handshake, marker]
+    return [sys.executable, "-IS", "-c", WAITS_FOR_DISCONNECT, unused_address, handshake]
 
 
 def test_healthy_run_disconnects_waiting_client(waiting_client, unused_address):
