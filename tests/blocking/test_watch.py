@@ -172,24 +172,23 @@ def undecided_address() -> Iterator[str]:
         yield cluster.address(1)
 
 
-def _assert_blames_decision(call: Callable[[], object]) -> None:
-    """On a busy machine, a call can time out before the first response, so retry it."""
-
-    def message() -> str:
+def _assert_blames_decision(call: Callable[[float], object]) -> None:
+    """On a busy machine, a call can time out before the first response, so retry it with longer timeouts."""
+    for timeout in [0.3, 1, 3, 10]:
         with pytest.raises(Timeout) as raised:
-            call()
-        return str(raised.value)
-
-    eventually(lambda: message().startswith("timed out after 0.3 s; a quorum decision"), otherwise=message)
+            call(timeout)
+        if "a quorum decision" in str(raised.value):
+            break
+    assert str(raised.value).startswith(f"timed out after {timeout} s; a quorum decision")
 
 
 def test_status_blames_pending_decision(undecided_address: str) -> None:
-    _assert_blames_decision(lambda: blocking.cluster_status(undecided_address, timeout=0.3))
+    _assert_blames_decision(lambda timeout: blocking.cluster_status(undecided_address, timeout=timeout))
 
 
 def test_watcher_blames_pending_decision(undecided_address: str) -> None:
     with blocking.watch_quorum(undecided_address, patience=None) as watcher:
-        _assert_blames_decision(lambda: watcher.current(timeout=0.3))
+        _assert_blames_decision(lambda timeout: watcher.current(timeout=timeout))
 
 
 # --- threads and processes ---
