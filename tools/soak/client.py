@@ -49,6 +49,7 @@ from votequorum_ipc import (
     watch_quorum,
 )
 from votequorum_ipc._runtime.backend import current, move_on_after, sleep
+from votequorum_ipc.ipc import lingering
 
 MIN_QUORATE_NODES = 2
 """Minimum number of nodes in a quorate partition. The three nodes and the device have one vote each."""
@@ -265,6 +266,9 @@ def resource_usage() -> dict[str, int]:
 async def files_removed() -> bool:
     """Wait up to 10 seconds for the daemon to remove this process's files. Return whether it did."""
     for _ in range(200):
+        # The library keeps a connection that was closed during `qdevice_register`. It checks for the response
+        # only when another connection is opened or closed, and none is while we wait.
+        lingering.release_finished()
         if not list(Path("/dev/shm").glob(f"qb-*-{os.getpid()}-*")):
             return True
         await sleep(0.05)

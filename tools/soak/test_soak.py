@@ -8,11 +8,15 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+import trio
+import trio.testing
 
-from votequorum_ipc import Library, NotExist, TryAgain
+from harness.config import Config, Device
+from harness.daemon import one_node
+from votequorum_ipc import Library, NotExist, TryAgain, Votequorum
 
 from .chaos import soak
-from .client import Client
+from .client import DEVICE, Client, files_removed
 from .history import UNKNOWN, Logged, Run, find_mismatch, find_missed_quorum_change
 from .report import REQUIRED_ACTIVITIES, Report
 
@@ -120,6 +124,20 @@ async def test_unexplained_error_is_reported_once(capsys, error, violations):
     await client._one_call(call)
     await client._one_call(call)
     assert capsys.readouterr().out.count('"violation"') == violations
+
+
+async def test_cancelled_registration_is_no_leak(real_corosync, tmp_path):
+    """A datagram can't be withdrawn, so the closed connection has to wait for the response."""
+    config = Config(device=Device(), transport="socket")
+    with one_node(config, tmp_path) as daemon, daemon.namespace():
+        votequorum = await Votequorum.initialize()
+        with daemon.frozen():
+            async with votequorum, trio.open_nursery() as nursery:
+                nursery.start_soon(votequorum.qdevice_register, DEVICE)
+                await trio.testing.wait_all_tasks_blocked()
+                nursery.cancel_scope.cancel()
+        await files_removed()  # Its result also depends on this process's connections to other daemons.
+        assert daemon.connections() == []
 
 
 def test_call_that_never_succeeds_is_detected():
