@@ -10,12 +10,14 @@ cluster is healed, the clients close their connections, and the following invari
 - Each tracker received exactly the events that its daemon logged while it was connected, in the same order.
   The same applies to the membership changes that `watch_quorum` reported.
 - `watch_quorum` reported each loss or gain of quorum that its daemon logged.
-- `getinfo` and `getquorate` raised no error other than `Library` and `TryAgain`.
+- The callers, trackers and watchers saw no exception other than `Library` and `TryAgain`.
 - No `getinfo` response or event reported quorum for a node with too few votes.
+- `watch_quorum` never reported quorum while it was disconnected.
 - The clients have removed the files that killed daemons left in /dev/shm, except for one idle connection.
 - No daemon has exited by itself, except because of a known bug in corosync.
 
-The last round isolates a node until it loses quorum, and `getquorate` must report the loss and the recovery.
+The last round isolates a node until it loses quorum. `getquorate`, `getinfo`, the trackers and the watcher
+must report the loss and the recovery. The node is then killed and restarted, and the watcher must reconnect.
 By then, each kind of call must have succeeded, and the trackers and watchers must have received events.
 
 Modules:

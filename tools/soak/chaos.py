@@ -24,6 +24,7 @@ from harness.daemon import Daemon
 from harness.host import ROOT
 from harness.waiting import DeadlineError, eventually
 
+from .client import Source
 from .history import MARGIN, Log, Run, find_mismatch, find_missed_quorum_change
 from .report import Report
 
@@ -72,8 +73,8 @@ class Client:
         self._errors = directory / f"client-{node.nodeid}-{number}.err"
         self._offset = 0
         self.checks: list[dict[str, Any]] = []
-        self.quorate: bool | None = None
-        """The latest result of `getquorate` that the client has reported."""
+        self.quorate: dict[str, bool | None] = {source.value: None for source in Source}
+        """Whether each source last reported quorum; None if unknown."""
         argv = [sys.executable, "-m", "tools.soak.client"]
         if node.nodeid == DEVICE_NODE:
             argv.append("device")
@@ -99,8 +100,8 @@ class Client:
             message = json.loads(line)
             if message["kind"] == "check":
                 self.checks.append(message)
-            elif message["kind"] == "getquorate":
-                self.quorate = message["quorate"]
+            elif message["kind"] == "quorate":
+                self.quorate[message["source"]] = message["quorate"]
             yield message
 
     def request_check(self) -> None:
@@ -170,7 +171,7 @@ class Soak:
         self.report.rounds += 1
 
     def final_round(self) -> None:
-        """Isolate a node until it loses quorum. In a short run, no random fault may last that long."""
+        """Isolate a node until it loses quorum, and later kill it. A short run may have had neither fault."""
         self._count("nodes isolated until they lost quorum")
         node = self._any_node()
         self.cluster.isolate(node.nodeid)
@@ -181,9 +182,12 @@ class Soak:
             return status is not None and not status.quorate
 
         eventually(has_lost_quorum, within=MEMBERSHIP_TIMEOUT, otherwise=self.cluster.describe)
-        self._expect_getquorate(node, quorate=False)
+        self._expect_quorate(node, quorate=False)
         self._heal()
-        self._expect_getquorate(node, quorate=True)
+        self._expect_quorate(node, quorate=True)
+        self._kill_daemon(node)
+        self._heal()
+        self._expect_quorate(node, quorate=True)
         time.sleep(MARGIN)  # A history may lack more recent events, such as the return of quorum.
         self._check()
         self.report.rounds += 1
@@ -246,7 +250,9 @@ class Soak:
                 self._random_sleep(0.05, 4)
 
     def _kill(self) -> None:
-        node = self._any_node()
+        self._kill_daemon(self._any_node())
+
+    def _kill_daemon(self, node: Daemon) -> None:
         if node.alive:
             self._count("daemons killed")
             node.kill()
@@ -354,18 +360,18 @@ class Soak:
             self._verify_resources(client)
         self._verify_histories()
 
-    def _expect_getquorate(self, node: Daemon, *, quorate: bool) -> None:
+    def _expect_quorate(self, node: Daemon, *, quorate: bool) -> None:
         client = self._clients[node.nodeid]
 
         def reported() -> bool:
             self._restart_crashed()
             self._read_reports()
-            return client.quorate == quorate
+            return set(client.quorate.values()) == {quorate}
 
         try:
             eventually(reported, within=CHECK_TIMEOUT)
         except DeadlineError:
-            self._add_violation(f"{client.name}: getquorate returned {client.quorate} instead of {quorate}")
+            self._add_violation(f"{client.name}: expected quorate={quorate}, got {client.quorate}")
 
     def _verify_resources(self, client: Client) -> None:
         if errors := client.errors():

@@ -4,7 +4,7 @@ A line on stdin makes the process close all connections, report its resource usa
 file, it reports once more and exits. The argument "asyncio" selects asyncio instead of trio, and "device"
 enables the quorum device.
 
-Reports are JSON lines on stdout. Their "kind" is "started", "check", "history", "watched", "getquorate",
+Reports are JSON lines on stdout. Their "kind" is "started", "check", "history", "watched", "quorate",
 "too few votes" or "violation".
 """
 
@@ -22,6 +22,7 @@ import sys
 import time
 from collections import Counter
 from collections.abc import Awaitable, Callable
+from enum import StrEnum
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -58,6 +59,15 @@ DEVICE = "soak"
 POLL_INTERVAL = 1.0
 
 
+class Source(StrEnum):
+    """The ways in which a client learns whether its node is quorate."""
+
+    GETQUORATE = "getquorate"
+    GETINFO = "getinfo"
+    TRACKER = "tracker"
+    WATCHER = "watcher"
+
+
 def report(kind: str, **values: Any) -> None:
     """Send a report to the parent process."""
     print(json.dumps({"kind": kind, **values}), flush=True)
@@ -69,8 +79,8 @@ class Client:
     def __init__(self, *, device: bool) -> None:
         self.counts: Counter[str] = Counter()
         self.slowest = 0.0
-        self._quorate: bool | None = None
-        """The latest result of `getquorate`."""
+        self._quorate: dict[Source, bool | None] = {}
+        """Whether each source last reported quorum; None if unknown."""
         self._too_few_votes: dict[str, Any] = {}
         """Describes the current run of responses that report quorum with too few votes."""
         self._roles: list[Callable[[], Awaitable[None]]] = [
@@ -90,8 +100,17 @@ class Client:
             try:
                 await role()
             except CsError as error:
-                self.counts[f"{type(error).__name__}"] += 1
+                if role == self._run_device:
+                    # A poll with an outdated ring id raises MessageError.
+                    self.counts[f"device calls that raised {type(error).__name__}"] += 1
+                else:
+                    self._record_failed_call(error)
             await sleep(random.uniform(0.01, 0.2))
+
+    def _record_quorate(self, source: Source, quorate: bool | None) -> None:
+        if quorate != self._quorate.get(source):
+            self._quorate[source] = quorate
+            report("quorate", source=source, quorate=quorate)
 
     # --- calls ---
 
@@ -129,14 +148,13 @@ class Client:
     async def _getquorate(self, quorum: Quorum) -> None:
         quorate = await quorum.getquorate()
         self.counts["getquorate responses"] += 1
-        if quorate != self._quorate:
-            self._quorate = quorate
-            report("getquorate", quorate=quorate)
+        self._record_quorate(Source.GETQUORATE, quorate)
 
     async def _getinfo(self, votequorum: Votequorum) -> None:
         sent = time.time()
         info = await votequorum.getinfo()
         self.counts["getinfo responses"] += 1
+        self._record_quorate(Source.GETINFO, info.quorate)
         if InfoFlags.QUORATE in info.flags and info.total_votes < info.quorum:
             # During synchronization, the votes are already updated but the quorate flag is not.
             self.counts["responses during synchronization"] += 1
@@ -172,6 +190,7 @@ class Client:
     def _history_entry(self, event: object) -> list[Any]:
         self.counts["events"] += 1
         if isinstance(event, QuorumV1Notification):
+            self._record_quorate(Source.TRACKER, event.quorate)
             if event.quorate and len(event.members) < MIN_QUORATE_NODES:
                 report("violation", text=f"an event reports quorum for a single node: {event}")
             return ["quorum", str(event.ring_id), event.quorate, sorted(event.members)]
@@ -185,6 +204,9 @@ class Client:
             try:
                 async for view in watcher:
                     self.counts["views"] += 1
+                    self._record_quorate(Source.WATCHER, view.quorate)
+                    if view.state and view.changes and isinstance(view.changes[-1], Lost):
+                        report("violation", text=f"a view reports quorum without a connection: {view}")
                     if view.state and len(view.members) < MIN_QUORATE_NODES:
                         report("violation", text=f"a view reports quorum for a single node: {view}")
                     if view.dropped:
