@@ -73,16 +73,19 @@ def test_no_warning_during_real_reloads(start_daemon: StartDaemon) -> None:
         async with Cfg.initialize() as cfg, Observer(seconds=DEADLINE) as observer:
 
             async def keep_reloading(done: trio.Event) -> None:
-                while not done.is_set():
-                    await cfg.reload_config()
-
-            async with trio.open_nursery() as nursery:
-                done = trio.Event()
-                nursery.start_soon(keep_reloading, done)
+                # The node list can only be read between two reloads, so an endless series could starve it.
                 for _ in range(20):
+                    await cfg.reload_config()
+                    if done.is_set():
+                        return
+
+            for _ in range(20):
+                async with trio.open_nursery() as nursery:
+                    done = trio.Event()
+                    nursery.start_soon(keep_reloading, done)
                     overview = await observer.read()
-                    assert overview.reload_refused is False
-                done.set()
+                    done.set()
+                assert overview.reload_refused is False
 
     with daemon.namespace():
         trio.run(observe_reloads)
