@@ -14,6 +14,7 @@ import ctypes
 import functools
 import os
 import re
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -72,7 +73,9 @@ def _load_libqb(directory: Path) -> None:
 
 @functools.cache
 def description() -> str:
-    """The output of `corosync -v`. Raises `OSError` if the program cannot be started."""
+    """The output of `corosync -v`; empty if corosync is not installed."""
+    if not shutil.which(program()):
+        return ""
     return subprocess.run([program(), "-v"], capture_output=True, text=True, check=False).stdout
 
 
