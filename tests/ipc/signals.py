@@ -11,7 +11,10 @@ from concurrent.futures import ThreadPoolExecutor
 from types import FrameType
 from typing import Any
 
+import votequorum_ipc
 from harness.waiting import eventually
+
+_LIBRARY = f"{votequorum_ipc.__path__[0]}/"
 
 
 class Raised(TimeoutError):
@@ -23,7 +26,7 @@ def _is_finalizing(frame: FrameType | None) -> bool:
 
     That includes a generator expression, which is resumed once more if `any` or `next` has abandoned it.
     """
-    while frame is not None and "/votequorum_ipc/" in frame.f_code.co_filename:
+    while frame is not None and frame.f_code.co_filename.startswith(_LIBRARY):
         if frame.f_code.co_name in ("__del__", "<genexpr>"):
             return True
         frame = frame.f_back
@@ -32,7 +35,7 @@ def _is_finalizing(frame: FrameType | None) -> bool:
 
 def can_handle_signal(frame: FrameType, event: str, argument: object) -> bool:
     """Whether a profiler's event marks a place in the library where a signal handler could raise."""
-    if event not in ("call", "c_return") or "/votequorum_ipc/" not in frame.f_code.co_filename:
+    if event not in ("call", "c_return") or not frame.f_code.co_filename.startswith(_LIBRARY):
         return False
     # Python ignores the exceptions of a finalizer.
     return not _is_finalizing(frame) and not isinstance(argument, GeneratorExit)
