@@ -22,7 +22,7 @@ _STARTS = 10
 def require_gcc(*libraries: str) -> None:
     """Skip the current test unless gcc finds libraries such as "qb", or fail if REQUIRE_COROSYNC=1."""
     if not shutil.which("gcc"):
-        skip_unavailable("gcc is not installed")
+        skip_unavailable("gcc is not installed (apt install gcc libc6-dev)")
     for library in libraries:
         if not _empty_program_runs(f"-l{library}"):
             skip_unavailable(f"gcc cannot link with -l{library} (apt install lib{library}-dev)")

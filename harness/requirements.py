@@ -17,7 +17,10 @@ from .leftovers import SHARED_MEMORY, reap
 from .pidfd import pidfd_open
 from .skipping import skip_unavailable
 
-_NO_NAMESPACES = "corosync needs namespaces: run `make test` as root, or with user namespaces enabled"
+_NO_NAMESPACES = (
+    "corosync needs namespaces: run `make test` as root, or with user namespaces enabled; "
+    "a container must be privileged"
+)
 
 _PROGRAMS = {
     installation.program(): "corosync",

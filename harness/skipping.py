@@ -44,11 +44,12 @@ def require_real_root() -> None:
 
 
 def require_user_namespaces() -> None:
-    """Skip the current test if the kernel refuses to create a user namespace, as it does in a chroot."""
-    if subprocess.run(["unshare", "--user", "true"], capture_output=True, check=False).returncode:
+    """Skip a `real_root` test unless other users can create user namespaces. Ubuntu only lets root do so."""
+    command = ["unshare", "--map-root-user", "true"]
+    if subprocess.run(command, user=NOBODY, group=NOBODY, capture_output=True, check=False).returncode:
         import pytest
 
-        pytest.skip("user namespaces are not available")
+        pytest.skip("user namespaces are not available to ordinary users")
 
 
 def require_python_in_user_namespace() -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import re
 import socket
 
 import pytest
@@ -71,7 +72,7 @@ def test_wrong_uid_error_explains_how_to_allow_it(monkeypatch, is_unmapped):
     """Pacemaker runs as hacluster, which doesn't make it an impostor."""
     monkeypatch.setattr(identity, "is_unmapped", lambda _: is_unmapped)
     server = Credentials(7, os.geteuid() + 1, 1)
-    with pytest.raises(Security, match=f"server_uids={{{server.uid}}}") as caught:
+    with pytest.raises(Security, match=re.escape(f"server_uids={{{server.uid}}}")) as caught:
         identity.check_server(server, "it", None, is_default_address=True, is_corosync=False)
     assert "corosync" not in str(caught.value)
     assert "stop" not in str(caught.value)
