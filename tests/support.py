@@ -44,7 +44,7 @@ def open_resources() -> OpenResources:
     # A killed daemon's files may remain, because its client only waits briefly for the daemon to exit.
     files = {
         path.name
-        for path in Path("/dev/shm").glob(f"qb-*-{os.getpid()}-*")
+        for path in Path("/dev/shm").glob(f"qb-*-{os.getpid()}-*-*")  # qb-SERVER-CLIENT-FD-RANDOM
         if path not in _OLD_FILES and Path("/proc", path.name.split("-")[1]).exists()
     }
     return OpenResources(

@@ -35,10 +35,10 @@ def test_program_for_real_corosync(shm_daemon: Daemon) -> None:
     assert (result.stdout, result.stderr) == (f"node {shm_daemon.nodeid}, quorate: True\n", "")
 
 
-def test_missing_daemon_error_gives_advice(host: Host) -> None:
-    """A reader who connects without an address is told how to start corosync or the simulator."""
+def test_missing_daemon_is_reported(host: Host) -> None:
+    """The advice that follows depends on the machine; see tests/ipc/test_diagnosis.py."""
     program = "from votequorum_ipc.blocking import Votequorum; Votequorum.initialize()"
-    assert re.search("systemctl start corosync|votequorum-ipc serve", run_python(host, program).stderr)
+    assert "corosync is not running here" in run_python(host, program).stderr
 
 
 QUICK_PROFILE = """from hypothesis import Phase, settings

@@ -291,7 +291,7 @@ async def files_removed() -> bool:
         # The library keeps a connection that was closed during `qdevice_register`. It checks for the response
         # only when another connection is opened or closed, and none is while we wait.
         lingering.release_finished()
-        if not list(Path("/dev/shm").glob(f"qb-*-{os.getpid()}-*")):
+        if not list(Path("/dev/shm").glob(f"qb-*-{os.getpid()}-*-*")):
             return True
         await sleep(0.05)
     return False

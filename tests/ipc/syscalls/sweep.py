@@ -131,7 +131,7 @@ class Subject:
 
 def _shared_directories(pid: int) -> set[Path]:
     """The directories of the files that a client process shares with its daemons."""
-    return {*Path("/dev/shm").glob(f"qb-*-{pid}-*")}
+    return {*Path("/dev/shm").glob(f"qb-*-{pid}-*-*")}
 
 
 @contextlib.asynccontextmanager
