@@ -100,6 +100,14 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_runtest_setup(item: pytest.Item) -> None:
     if item.get_closest_marker("real_root"):
         require_real_root()
+    _check_clock_is_argument(item)
+
+
+def _check_clock_is_argument(item: pytest.Item) -> None:
+    """pytest-trio ignores a clock that only a fixture requests, and runs the test in real time."""
+    clocks = {"mock_clock", "autojump_clock", "virtual_time"}.intersection(item.fixturenames)
+    if clocks and clocks.isdisjoint(item._fixtureinfo.argnames):
+        pytest.fail(f"the test must take {' or '.join(sorted(clocks))} as an argument", pytrace=False)
 
 
 def pytest_terminal_summary(terminalreporter) -> None:

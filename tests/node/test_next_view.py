@@ -41,20 +41,20 @@ def views():
         (UNKNOWN, NOT_QUORATE, set(Origin) - {Origin.EARLIER}),
     ],
 )
-async def test_offer_depends_on_origin(views, publish, seen, latest, origins):
+async def test_offer_depends_on_origin(autojump_clock, views, publish, seen, latest, origins):
     publish(views, seen)
     views.take()
     publish(views, latest)
     assert {origin for origin in Origin if views.offers(origin)} == origins
 
 
-async def test_waiting_change_voids_saved_quorum(views, publish):
+async def test_waiting_change_voids_saved_quorum(autojump_clock, views, publish):
     publish(views, QUORATE)
     views.record(Connected())
     assert not views.offers(Origin.SAVED_AND_VALID)
 
 
-async def test_only_one_view_expires(views, publish):
+async def test_only_one_view_expires(autojump_clock, views, publish):
     offers = []
     for _ in range(2):
         publish(views, UNKNOWN)
@@ -63,14 +63,14 @@ async def test_only_one_view_expires(views, publish):
     assert offers == [False, True]
 
 
-async def test_saved_quorum_does_not_use_up_expiry(views, publish):
+async def test_saved_quorum_does_not_use_up_expiry(autojump_clock, views, publish):
     for state in (QUORATE, UNKNOWN):
         publish(views, state)
         views.expire()
     assert not views.offers(Origin.SAVED)
 
 
-async def test_unseen_changes_accumulate_up_to_limit(views, publish):
+async def test_unseen_changes_accumulate_up_to_limit(autojump_clock, views, publish):
     changes = [ExpectedVotesChanged(votes) for votes in range(5)]
     publish(views, QUORATE, *changes[:3])
     publish(views, QUORATE, *changes[3:])
@@ -82,7 +82,7 @@ async def test_unseen_changes_accumulate_up_to_limit(views, publish):
 @pytest.mark.parametrize(
     ("change", "since"), [(ExpectedVotesChanged(5), 0), (Connected(), 7), (QuorumChanged(True), 7)], ids=str
 )
-async def test_interruption_restarts_since(views, publish, change, since):
+async def test_interruption_restarts_since(autojump_clock, views, publish, change, since):
     publish(views, QUORATE, Connected())
     views.record(change)
     assert views.state_since(QUORATE, now=7) == since

@@ -84,7 +84,7 @@ def is_quorate(cluster):
 
 
 @both_votes
-async def test_next_view_corrects_old_vote(cluster, device, old_vote):
+async def test_next_view_corrects_old_vote(mock_clock, cluster, device, old_vote):
     await split_after(cluster, device, old_vote)
     views = []
     await run_until_blocked(keep_voting, device, not old_vote, views)
@@ -93,7 +93,7 @@ async def test_next_view_corrects_old_vote(cluster, device, old_vote):
 
 
 @both_votes
-async def test_changed_corrects_old_vote(cluster, device, old_vote):
+async def test_changed_corrects_old_vote(mock_clock, cluster, device, old_vote):
     await split_after(cluster, device, old_vote)
     await device.cast(not old_vote, await device.next_view())
     assert is_quorate(cluster) is old_vote
@@ -121,7 +121,7 @@ async def test_yes_is_not_repeated_after_one_second(mock_clock, cluster, device)
 @pytest.mark.extended
 @both_votes
 @pytest.mark.parametrize("steps", range(12))
-async def test_correction_survives_cancellation(cluster, device, old_vote, steps):
+async def test_correction_survives_cancellation(mock_clock, cluster, device, old_vote, steps):
     await split_after(cluster, device, old_vote)
     await device.cast(not old_vote, await device.next_view())
     async with trio.open_nursery() as nursery:
@@ -147,7 +147,7 @@ async def test_correction_waits_for_busy_daemon(mock_clock, cluster, device):
         nursery.cancel_scope.cancel()
 
 
-async def test_unregistration_is_reported_by_cast(cluster, device):
+async def test_unregistration_is_reported_by_cast(mock_clock, cluster, device):
     """It also ends quorum against a yes, but `next_view` has never raised `NotExist`."""
     cluster.partition({1}, {2})
     cluster.advance(10)
@@ -159,7 +159,7 @@ async def test_unregistration_is_reported_by_cast(cluster, device):
         await device.cast(True, view)
 
 
-async def test_predecessor_vote_is_kept(cluster):
+async def test_predecessor_vote_is_kept(mock_clock, cluster):
     """A device that has not decided yet must not take a running cluster's quorum for an old vote."""
     cluster.partition({1}, {2})
     cluster.advance(10)
@@ -172,7 +172,7 @@ async def test_predecessor_vote_is_kept(cluster):
 
 
 @pytest.mark.parametrize("vote", [yes, no])
-async def test_healthy_round_makes_two_requests(cluster, requests, vote):
+async def test_healthy_round_makes_two_requests(mock_clock, cluster, requests, vote):
     async with trio.open_nursery() as nursery:
         await nursery.start(partial(run_qdevice, "device", vote, address=cluster.address(1)))
         await trio.testing.wait_all_tasks_blocked()

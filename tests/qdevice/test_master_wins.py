@@ -31,7 +31,7 @@ async def address(autojump_clock):
 
 
 @pytest.mark.parametrize("vote", [True, False])
-async def test_first_vote_disables_master_wins(address, vote, caplog):
+async def test_first_vote_disables_master_wins(autojump_clock, address, vote, caplog):
     async with QuorumDevice("disk", address=address) as device:
         await device.cast(vote)
         await device.cast(vote)
@@ -39,7 +39,7 @@ async def test_first_vote_disables_master_wins(address, vote, caplog):
     assert caplog.text.count("earlier process's master_wins") == 1
 
 
-async def test_exit_disables_master_wins(address):
+async def test_exit_disables_master_wins(autojump_clock, address):
     async with QuorumDevice("disk", address=address):
         pass
     # Unregistering only clears the flag that getinfo reports.
@@ -47,13 +47,13 @@ async def test_exit_disables_master_wins(address):
         assert await cmap.get("runtime.votequorum.qdevice_master_wins") == 0
 
 
-async def test_option_keeps_master_wins(address):
+async def test_option_keeps_master_wins(autojump_clock, address):
     async with QuorumDevice("disk", address=address, master_wins=True) as device:
         await device.cast(True)
         assert (await getinfo(address)).quorate
 
 
-async def test_set_master_wins_keeps_quorum(address):
+async def test_set_master_wins_keeps_quorum(autojump_clock, address):
     async with QuorumDevice("disk", address=address) as device:
         assert (await getinfo(address)).quorate
         await device.set_master_wins(True)
@@ -62,7 +62,7 @@ async def test_set_master_wins_keeps_quorum(address):
 
 
 @pytest.mark.parametrize("is_enabled_again", [False, True])
-async def test_first_lease_vote_in_minority(address, is_enabled_again):
+async def test_first_lease_vote_in_minority(autojump_clock, address, is_enabled_again):
     sender, ballots = trio.open_memory_channel(10)
     run = partial(run_qdevice, "disk", Lease(Store({})), address=address, report=sender.send_nowait)
     async with trio.open_nursery() as nursery:

@@ -86,14 +86,14 @@ async def leave_vote(cluster, vote):
 # --- a healthy ring ---
 
 
-async def test_change_to_yes_is_cast(cluster, device, probes):
+async def test_change_to_yes_is_cast(mock_clock, cluster, device, probes):
     await device.cast(True)
     assert await flags(cluster) == ALIVE | CAST
     (probe,) = probes
     assert probe.has_failed  # It has been closed.
 
 
-async def test_other_votes_need_no_probe(cluster, probes):
+async def test_other_votes_need_no_probe(mock_clock, cluster, probes):
     async with QuorumDevice("device", address=cluster.address(1)) as device:
         for vote in [True, True, False, False]:
             await device.cast(vote)
@@ -132,7 +132,7 @@ async def test_yes_during_sync_with_slow_simulator(autojump_clock, monkeypatch, 
 
 
 @pytest.mark.parametrize("is_killed", [True, False])
-async def test_stopped_device_leaves_no_yes(cluster, is_killed):
+async def test_stopped_device_leaves_no_yes(mock_clock, cluster, is_killed):
     async with QuorumDevice("device", address=cluster.address(1), leave_registered=is_killed) as device:
         await device.cast(False)
         cluster.partition({1}, {2})
@@ -143,7 +143,7 @@ async def test_stopped_device_leaves_no_yes(cluster, is_killed):
     assert not cluster.has_quorum(1)
 
 
-async def test_earlier_probe_does_not_count(cluster, device):
+async def test_earlier_probe_does_not_count(mock_clock, cluster, device):
     await device.cast(True)
     await device.cast(False)
     cluster.partition({1}, {2})
@@ -168,7 +168,7 @@ async def test_slow_first_yes_is_held_back(mock_clock, cluster):
         assert await flags(cluster) == ALIVE
 
 
-async def test_repeated_yes_is_cast(cluster, device):
+async def test_repeated_yes_is_cast(mock_clock, cluster, device):
     await device.cast(True)
     cluster.partition({1}, {2})
     await device.cast(True)
@@ -176,14 +176,14 @@ async def test_repeated_yes_is_cast(cluster, device):
 
 
 @pytest.mark.parametrize("earlier_vote", [True, False])
-async def test_successor_only_repeats_yes(cluster, earlier_vote):
+async def test_successor_only_repeats_yes(mock_clock, cluster, earlier_vote):
     await leave_vote(cluster, earlier_vote)
     cluster.partition({1}, {2})
     await leave_vote(cluster, True)
     assert (CAST in await flags(cluster)) is earlier_vote
 
 
-async def test_cast_logs_held_vote_once(cluster, device, caplog):
+async def test_cast_logs_held_vote_once(mock_clock, cluster, device, caplog):
     caplog.set_level(logging.INFO, "votequorum_ipc.qdevice")
     cluster.partition({1}, {2})
     await device.cast(True)
@@ -212,7 +212,7 @@ async def test_ballot_reports_held_vote(mock_clock, cluster, caplog):
 @pytest.mark.extended
 @pytest.mark.parametrize("steps", range(30))
 @pytest.mark.parametrize("has_token", [True, False])
-async def test_probe_survives_cancellation(cluster, device, has_token, steps):
+async def test_probe_survives_cancellation(mock_clock, cluster, device, has_token, steps):
     if not has_token:
         cluster.partition({1}, {2})
     async with trio.open_nursery() as nursery:
@@ -258,7 +258,7 @@ async def test_first_vote_on_ring_needs_no_probe(mock_clock, cluster, device, pr
     assert not probes
 
 
-async def test_cast_replaces_no_after_held_yes(cluster, device):
+async def test_cast_replaces_no_after_held_yes(mock_clock, cluster, device):
     """Without the gate, the yes would have followed the no into totem's queue."""
     await device.cast(True)
     cluster.partition({1}, {2})
@@ -269,7 +269,7 @@ async def test_cast_replaces_no_after_held_yes(cluster, device):
     assert cluster.has_quorum(1)
 
 
-async def test_successor_votes_for_waiting_ring(cluster):
+async def test_successor_votes_for_waiting_ring(mock_clock, cluster):
     await leave_vote(cluster, False)
     cluster.partition({1}, {2})
     cluster.advance(FAILOVER)
@@ -278,7 +278,7 @@ async def test_successor_votes_for_waiting_ring(cluster):
 
 
 @pytest.mark.parametrize("is_watching", [True, False])
-async def test_new_ring_ends_wait_for_probe(cluster, device, deliver_joins, probes, is_watching):
+async def test_new_ring_ends_wait_for_probe(mock_clock, cluster, device, deliver_joins, probes, is_watching):
     async def cast_for_old_ring():
         with pytest.raises(MessageError):
             await device.cast(True)
@@ -367,7 +367,7 @@ async def test_blocked_loop_postpones_yes(mock_clock, cluster, device, deliver_j
 # --- no cpg ---
 
 
-async def test_yes_is_cast_if_cpg_refuses(monkeypatch, cluster, device):
+async def test_yes_is_cast_if_cpg_refuses(mock_clock, monkeypatch, cluster, device):
     async def refuse(*args, **kwargs):
         raise Access("not allowed")
 
