@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator
-from typing import TypeVar
+from typing import NoReturn, TypeVar
 
 from votequorum_ipc._runtime.backend import sleep
 
@@ -48,6 +48,15 @@ async def eventually_async(
             return value
         await sleep(pause)
     raise AssertionError("unreachable")
+
+
+def hang() -> NoReturn:
+    """Block until a signal handler raises an exception.
+
+    `signal.pause` would miss a signal that another thread receives, which happens after SIGSTOP and SIGCONT.
+    """
+    while True:
+        time.sleep(_SHORTEST)
 
 
 def _attempts(

@@ -54,6 +54,11 @@ def output_of(*arguments):
     return CliRunner().invoke(app, arguments, catch_exceptions=False).output
 
 
+def query(cluster, command):
+    """Run a command on node 1. With the default timeout, `status` omits the links on a busy machine."""
+    return output_of(*command.split(), "--timeout", str(DEADLINE), "--address", cluster.address(1))
+
+
 def assert_escaped(output):
     assert RESET not in output
     assert SHOWN in output
@@ -74,30 +79,30 @@ def assert_escaped(output):
     ],
 )
 def test_names_are_escaped(cluster, command):
-    assert_escaped(output_of(*command.split(), "--address", cluster.address(1)))
+    assert_escaped(query(cluster, command))
 
 
 def test_missing_nodes_are_escaped(cluster):
     cluster.kill(2)
-    assert_escaped(output_of("status", "--address", cluster.address(1)))
+    assert_escaped(query(cluster, "status"))
 
 
 @pytest.mark.parametrize("command", ["status", "links"])
 def test_link_remark_is_escaped(cluster, command):
     cluster.link(1, 2, 0, mtu=100)
-    assert f"to node2{SHOWN} carries no data" in output_of(command, "--address", cluster.address(1))
+    assert f"to node2{SHOWN} carries no data" in query(cluster, command)
 
 
 def test_group_is_escaped(cluster):
     with Cpg.initialize(address=cluster.address(1)) as cpg:
         cpg.join(f"group{RESET}")
-        output = output_of("status", "--groups", "--address", cluster.address(1))
+        output = query(cluster, "status --groups")
     assert f"group{SHOWN}" in output
     assert RESET not in output
 
 
 async def test_provider_and_error_are_escaped(cluster):
-    overview = await read_once(cluster.address(1))
+    overview = await read_once(cluster.address(1), link_seconds=DEADLINE)
     status = replace(overview.reported, provider=RESET)
     assert_escaped(status_text(replace(overview, reported=status, errors={"cfg": Library(RESET)})))
 
@@ -141,7 +146,7 @@ def test_checked_configuration_is_escaped(tmp_path, monkeypatch, arguments):
 
 
 async def test_metric_labels_are_escaped(cluster):
-    overview = await read_once(cluster.address(1))
+    overview = await read_once(cluster.address(1), link_seconds=DEADLINE)
     assert_escaped(generate_latest(CorosyncCollector(lambda: overview)).decode())
 
 
@@ -188,7 +193,9 @@ async def test_monitor_notices_are_escaped(cluster):
         await watcher.current()
         cluster.kill(2)
         notices = list(tracker.of_view(await watcher.current()))
-    notices += tracker.of_links((await read_once(cluster.address(1))).links, merge=True)
+    notices += tracker.of_links(
+        (await read_once(cluster.address(1), link_seconds=DEADLINE)).links, merge=True
+    )
     assert_escaped(" ".join(notice.text for notice in notices))
     assert_escaped(" ".join(notice.cause for notice in notices))
 

@@ -109,7 +109,10 @@ async def test_missing_node_is_reported_even_if_it_has_no_name() -> None:
 
 
 async def test_warns_if_reachable_node_is_not_a_member() -> None:
-    async with simulated_cluster(nodes=3) as cluster, Observer(cluster.address(1)) as observer:
+    async with (
+        simulated_cluster(nodes=3) as cluster,
+        Observer(cluster.address(1), seconds=DEADLINE) as observer,
+    ):
         overview = await observer.read()
     assert overview.status
     # Node 1 sees this when nodes 2 and 3 can't reach each other.

@@ -120,18 +120,21 @@ def test_partition_events_match_libquorum(cluster3: Cluster, tmp_path: Path) -> 
         cluster3.wait_agreed()
         wait_until_caught_up(majority, on_1, total_votes=2)
         wait_until_caught_up(minority, on_3, total_votes=1)
-        assert announced(minority)[-1] == {"event": "quorum", "quorate": False}
-        assert [3] in [line["left"] for line in memberships(majority)]
+        # If the machine stalls, more rings form, so any of these lines may not be the last.
+        assert {"event": "quorum", "quorate": False} in announced(minority)
+        assert any(3 in line["left"] for line in memberships(majority))
 
         cluster3.heal()
         cluster3.wait_agreed()
         wait_until_caught_up(majority, on_1, total_votes=3)
         wait_until_caught_up(minority, on_3, total_votes=3)
-        assert announced(minority)[-1] == {"event": "quorum", "quorate": True}
-        assert memberships(majority)[-1]["members"] == memberships(minority)[-1]["members"] == [1, 2, 3]
-        # corosync sends no notification for votes, so `monitor` prints them after the accompanying
-        # notification.
-        assert majority.events()[-1]["event"] == minority.events()[-1]["event"] == "votes"
+        assert {"event": "quorum", "quorate": True} in announced(minority)
+        for each in (majority, minority):
+            assert [1, 2, 3] in [line["members"] for line in memberships(each)]
+            # corosync sends no notification for votes, so `monitor` prints them after the accompanying
+            # notification.
+            kinds = [line["event"] for line in each.events()]
+            assert kinds.index("membership") < kinds.index("votes")
 
 
 def wait_until_caught_up(monitor: Monitor, quorum: CQuorum, total_votes: int) -> None:

@@ -38,7 +38,7 @@ from votequorum_ipc.testing import simulated_cluster
 
 from . import quorumtool
 from .agreement import assert_matches_quorumtool
-from .command import Result, run_cli, status, votequorum_ipc
+from .command import run_cli, status, votequorum_ipc
 from .quorumtool import words
 
 pytestmark = pytest.mark.sweep
@@ -230,21 +230,17 @@ async def test_wait_for_option_blocks_until_nodes_join() -> None:
     async with simulated_cluster(nodes=3) as cluster:
         cluster.kill(3)
         arguments = ["status", "--address", cluster.address(1), "--wait-for", "node3", "--wait-for", "2"]
-
-        def timed_out() -> Result | None:
+        for seconds in ("0.5", "5", "50"):
+            early = await trio.to_thread.run_sync(run_cli, *arguments, "--timeout", seconds)
             # If the timeout expires before the first response, node 2 is listed as missing too.
-            result = run_cli(*arguments, "--timeout", "0.5")
-            if result.stderr.endswith(": 2, node3\n"):
-                return None
-            return result
-
-        early = await trio.to_thread.run_sync(eventually, timed_out)
+            if not early.stderr.endswith(": 2, node3\n"):
+                break
         cluster.up(3)
         late = await trio.to_thread.run_sync(run_cli, *arguments)
         typo = await trio.to_thread.run_sync(run_cli, *arguments, "--wait-for", "nod1")
     assert (early.returncode, early.stderr) == (
         1,
-        "votequorum-ipc: timed out after 0.5 s waiting for these nodes to join: node3\n",
+        f"votequorum-ipc: timed out after {seconds} s waiting for these nodes to join: node3\n",
     )
     assert late.returncode == 0
     assert (typo.returncode, typo.stderr) == (1, "votequorum-ipc: not in the node list: nod1\n")

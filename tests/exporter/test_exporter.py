@@ -375,7 +375,10 @@ async def test_link_metric_is_omitted_without_cfg(monkeypatch: pytest.MonkeyPatc
     async def refuses(*_: object) -> NoReturn:
         raise TryAgain("not now")
 
-    async with simulated_cluster(nodes=2) as cluster, Observer(cluster.address(1)) as observer:
+    async with (
+        simulated_cluster(nodes=2) as cluster,
+        Observer(cluster.address(1), seconds=DEADLINE) as observer,
+    ):
         assert value(_metrics_of(await observer.read()), "ring_errors") == 0
         monkeypatch.setattr("votequorum_ipc.node.overview.read_links", refuses)
         scrape = _metrics_of(await observer.read())

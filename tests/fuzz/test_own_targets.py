@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import functools
 import math
-import signal
 import sys
 import weakref
 from types import SimpleNamespace
@@ -20,6 +19,7 @@ from fuzz.case_code import NotReplayable
 from fuzz.failures import Repetition, path_of, replay, store
 from fuzz.runner import fuzz
 from fuzz.target import Gone, Target
+from harness.waiting import hang
 from tests.fuzz import command
 
 pytestmark = pytest.mark.sweep
@@ -173,12 +173,12 @@ def test_run_ends_if_cases_run_out(run):
 
 
 def test_suppressed_timeout_is_a_failure(run, monkeypatch):
-    def hang(case):
+    def check(case):
         with contextlib.suppress(Exception):
-            signal.pause()
+            hang()
 
     monkeypatch.setattr("fuzz.checker.CASE_TIMEOUT", 0.01)
-    assert run(plain(hang, st.none()), cases=1).failures
+    assert run(plain(check, st.none()), cases=1).failures
 
 
 def test_rejection_hides_no_other_error(run):

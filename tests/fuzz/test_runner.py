@@ -29,6 +29,7 @@ from fuzz.simulator import simulator_process
 from fuzz.target import Target, load_target
 from fuzz.targets.corosync import Corosync
 from fuzz.targets.together import Together, TwoClients
+from harness.waiting import hang
 from tests.fuzz.command import run
 from votequorum_ipc.strategies.steps import Connect, Send
 
@@ -235,8 +236,7 @@ def test_time_limit_also_applies_while_shrinking(tmp_path: Path, deadline: clock
     class Dawdling(Learning):
         def learn(self, case: int, until: float) -> tuple[int, str]:
             expire(deadline)
-            while True:
-                time.sleep(0.01)
+            hang()
 
     report = fuzz(target(Dawdling), minutes=1, directory=tmp_path)
     [name] = report.failures
@@ -247,11 +247,7 @@ def test_time_limit_also_applies_while_shrinking(tmp_path: Path, deadline: clock
 
 @pytest.mark.extended
 def test_time_limit_stops_fuzzer_if_setup_hangs(tmp_path: Path) -> None:
-    def start() -> Any:
-        while True:
-            time.sleep(0.01)
-
-    report = fuzz(target(start), minutes=SHORT_LIMIT, directory=tmp_path)
+    report = fuzz(target(hang), minutes=SHORT_LIMIT, directory=tmp_path)
     assert (report.cases, report.failures) == (0, [])
 
 
@@ -263,8 +259,8 @@ def test_setup_cannot_suppress_the_time_limit(
     def start() -> Any:
         with contextlib.suppress(clock.OutOfTime):
             expire(deadline)
-            signal.pause()
-        signal.pause()
+            hang()
+        hang()
 
     monkeypatch.setattr(clock, "GRACE", 0.1)
     monkeypatch.setattr(clock, "CASE_TIMEOUT", 0.3)  # The delay of the second alarm.
@@ -282,11 +278,11 @@ def test_fuzz_case_cannot_suppress_the_time_limit(
             with contextlib.suppress(clock.OutOfTime):
                 with contextlib.suppress(clock.Hangs):
                     expire(deadline)
-                    signal.pause()
-                signal.pause()
+                    hang()
+                hang()
             # Make the case's timeout expire again before the next alarm.
             deadline._case_until = time.monotonic()
-            signal.pause()
+            hang()
 
     monkeypatch.setattr(checker, "CASE_TIMEOUT", 0.3)
     monkeypatch.setattr(clock, "GRACE", 0.1)
@@ -303,7 +299,7 @@ def test_time_limit_does_not_hide_hang(
     class Endless:
         def check(self, case: int) -> None:
             expire(deadline)
-            signal.pause()
+            hang()
 
     monkeypatch.setattr(checker, "CASE_TIMEOUT", clock.GRACE + 0.1)
     [name] = fuzz(target(Endless), minutes=1, directory=tmp_path).failures
@@ -420,7 +416,7 @@ def test_hang_is_reported_as_failure(tmp_path: Path, monkeypatch: pytest.MonkeyP
     class Endless:
         def check(self, case: int) -> None:
             if case >= 100:
-                signal.pause()
+                hang()
 
     monkeypatch.setattr(checker, "CASE_TIMEOUT", 0.05)
     monkeypatch.setattr(checker, "SHRINK_TIMEOUT", 0.5)

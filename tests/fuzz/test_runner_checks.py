@@ -3,7 +3,6 @@
 import contextlib
 import mmap
 import multiprocessing
-import signal
 from types import SimpleNamespace
 
 import pytest
@@ -17,6 +16,7 @@ from fuzz.edges import EDGES, Edges
 from fuzz.failures import Repetition, path_of, replay, store
 from fuzz.runner import fuzz, run_examples
 from fuzz.target import Gone, Target
+from harness.waiting import hang
 
 UNUSED_PID = 2**22 + 1
 """Linux limits pids to 2**22."""
@@ -30,7 +30,7 @@ def target_with(check, **options):
 def test_hang_fails_replay(tmp_path, monkeypatch):
     monkeypatch.setattr(checker, "CASE_TIMEOUT", 0.01)
     name = store("planted", 7, "", Repetition(1, 1), tmp_path)
-    result = replay(target_with(lambda case: signal.pause()), name, tmp_path, times=1)
+    result = replay(target_with(lambda case: hang()), name, tmp_path, times=1)
     assert isinstance(result.error, Hangs)
 
 

@@ -11,6 +11,7 @@ from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
 from fuzz import planted
+from harness.waiting import DEADLINE
 from votequorum_ipc.fuzzing import ProgramFailed, attack, check_server
 from votequorum_ipc.fuzzing._check_server.against_hostile_client import ServerCheck
 from votequorum_ipc.fuzzing._programs.server_failure import Failure
@@ -40,7 +41,7 @@ def test_fuzzer_can_advance_a_cmap_iterator(transport):
     """The fuzzer copies the iterator handle from the server's response into its next request."""
     start = Send(0, cmap.ITER_INIT.encode(prefix=""))
     advance = Send(0, cmap.ITER_NEXT.encode(iter_handle=99), reuse=("iter_handle",))
-    with running_server(ServerScript(transport, healthy=True)) as server:
+    with running_server(ServerScript(transport, healthy=True), idle_timeout=DEADLINE) as server:
         assert attack(server.address, (Connect(0, "cmap"), start, advance), patience=30) == "served"
     [response] = [each for each in server.session.sent if each.layout is cmap.ITER_NEXT_RESPONSE]
     assert response.fields()["error"] == 1

@@ -198,15 +198,15 @@ def test_line_is_found_in_rewritten_module():
 
 
 STALLING_TEST = """
-import pathlib, signal, pytest
+import pathlib, time, pytest
 runs = pathlib.Path("runs")
 runs.write_text(runs.read_text() + "x")
 stalls = len(runs.read_text()) <= {stalled_runs}
 
 @pytest.mark.timeout(0.1 if stalls else 0)
 def test_stall():
-    if stalls:
-        signal.pause()
+    while stalls:
+        time.sleep(0.01)
 """
 
 
