@@ -44,7 +44,6 @@ import math
 import os
 import secrets
 import shutil
-import signal
 import tempfile
 from collections.abc import AsyncIterator, Callable, Generator, Iterator, Sequence
 from pathlib import Path
@@ -64,6 +63,7 @@ from harness.pool import DaemonPool
 from harness.simulator import SimulatedDaemon, SimulatorPool
 from harness.skipping import require_real_root, write_summary
 from harness.waiting import DEADLINE
+from tests import environment
 from votequorum_ipc.daemon.server import TRANSPORTS
 from votequorum_ipc.testing import (
     DeviceConfig,
@@ -89,7 +89,11 @@ def pytest_configure(config: pytest.Config) -> None:
     settings.register_profile("quick", deadline=None, max_examples=40, derandomize=True)
     settings.register_profile("exploring", deadline=None, max_examples=200)
     settings.load_profile("exploring" if config.getoption("--thorough") else "quick")
-    _take_usual_signals()
+
+
+@pytest.hookimpl(specname="pytest_configure", trylast=True)  # pytest's own output keeps the user's colors.
+def pytest_configure_environment(config: pytest.Config) -> None:
+    environment.reset()
     installation.put_on_path()
     # Keep the state files of quorum devices away from those of real devices, and of other workers.
     state = tempfile.TemporaryDirectory(prefix="votequorum-ipc-state-")
@@ -112,18 +116,6 @@ def _check_clock_is_argument(item: pytest.Item) -> None:
 
 def pytest_terminal_summary(terminalreporter) -> None:
     write_summary(terminalreporter)
-
-
-def _take_usual_signals() -> None:
-    """Restore default signal handling, so that subprocesses don't depend on how pytest was started.
-
-    Programs inherit ignored and blocked signals, such as SIGHUP under nohup, or SIGINT in a background job.
-    """
-    signal.pthread_sigmask(signal.SIG_SETMASK, ())
-    for number in signal.valid_signals() - {signal.SIGPIPE, signal.SIGXFSZ}:  # Python ignores these two
-        if signal.getsignal(number) is signal.SIG_IGN:
-            usual = signal.default_int_handler if number == signal.SIGINT else signal.SIG_DFL
-            signal.signal(number, usual)
 
 
 @pytest.hookimpl(wrapper=True)

@@ -2,23 +2,12 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 
 import pytest
 
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig, NodeConfig
 from votequorum_ipc.testing import SimulatedClusterProxy, simulated_cluster_in_thread
-
-
-@pytest.fixture(autouse=True)
-def utc(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """Set the time zone to UTC, so that the displayed times are the same on every machine."""
-    monkeypatch.setenv("TZ", "UTC")
-    time.tzset()
-    yield
-    monkeypatch.undo()
-    time.tzset()
 
 
 def named(*names: str) -> tuple[NodeConfig, ...]:
