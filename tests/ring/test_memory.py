@@ -132,6 +132,12 @@ def test_failed_write_raises_message_error(memory, monkeypatch):
         memory.words[0] = 1
 
 
+def test_signal_handler_can_raise_during_write(memory, monkeypatch):
+    monkeypatch.setattr(os, "pwrite", mock.Mock(side_effect=TimeoutError))
+    with pytest.raises(TimeoutError):
+        memory.words[0] = 1
+
+
 def test_failed_mapping_raises_cs_error(memory, path, monkeypatch):
     monkeypatch.setattr(mmap, "mmap", mock.Mock(side_effect=OSError(errno.ENOMEM, "no memory")))
     with pytest.raises(NoMemory, match="cannot map shared memory"):

@@ -24,7 +24,7 @@ import weakref
 from collections.abc import Iterable
 from typing import Any, Final, Protocol
 
-from ..errors import CsError, MessageError, error_from_errno
+from ..errors import CsError, MessageError, error_from_errno, is_system_error
 from .files import create_shared_file, open_shared_file
 
 WORD: Final = 4
@@ -145,6 +145,8 @@ class GuardedMemory(Memory):
         try:
             os.pwrite(self._fd, data, offset)
         except OSError as error:
+            if not is_system_error(error):
+                raise
             # This only happens after a truncation, because the file's pages were preallocated.
             raise MessageError(f"write failed: {error.strerror}", field="shared file") from error
 
