@@ -7,6 +7,8 @@ import errno
 import gc
 import mmap
 import os
+import re
+import resource
 import signal
 import sys
 import threading
@@ -87,6 +89,20 @@ def test_mapped_file_uses_one_descriptor(memory, path):
         assert count_descriptors() == before + 1
     assert count_descriptors() == before
     assert path not in Path("/proc/self/maps").read_text()
+
+
+def test_mapping_ignores_data_limit(path):
+    size = 128 << 20
+    Path(path).touch()
+    os.truncate(path, size)
+    [kilobytes] = re.findall(r"VmData:\s*(\d+)", Path("/proc/self/status").read_text())
+    soft, hard = resource.getrlimit(resource.RLIMIT_DATA)
+    resource.setrlimit(resource.RLIMIT_DATA, (int(kilobytes) * 1024 + size // 2, hard))
+    try:
+        with contextlib.closing(open_memory(path, size, trusted=True)) as mapped:
+            assert mapped.length() == size
+    finally:
+        resource.setrlimit(resource.RLIMIT_DATA, (soft, hard))
 
 
 def test_unclosed_mapping_is_collected(memory, path):

@@ -39,6 +39,7 @@ ARCHITECTURE_TESTS = (
     "tests/ring/test_platform.py",
     "tests/against_corosync/test_protocol.py",
     "tests/ring/test_buffer.py",
+    "tests/ring/test_memory.py",
     "tests/ring/test_semaphore.py",
     "tests/against_corosync/test_calls.py",
     "tests/wire/test_vectors.py",

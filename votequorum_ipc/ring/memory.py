@@ -208,9 +208,11 @@ def map_shared(fd: int, size: int) -> mmap.mmap:
 def _map_without_descriptor(fd: int, size: int) -> mmap.mmap:
     """Map a file, but without the hidden duplicate of `fd` that `mmap.mmap(fd, size)` would keep open.
 
-    `trackfd=False` would require Python 3.13, so we map the file over anonymous memory.
+    `trackfd=False` would require Python 3.13, so we map the file over anonymous memory. That memory is
+    shared too: a private mapping would count against RLIMIT_DATA, and its address might lack the alignment
+    that shared mappings need on some architectures.
     """
-    mapping = mmap.mmap(-1, size, mmap.MAP_PRIVATE)
+    mapping = mmap.mmap(-1, size, mmap.MAP_SHARED)
     address = _address(mapping)
     protection = mmap.PROT_READ | mmap.PROT_WRITE
     flags = mmap.MAP_SHARED | _MAP_FIXED
