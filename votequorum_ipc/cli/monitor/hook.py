@@ -9,14 +9,13 @@ exits, the command runs once more with the state "unknown".
 from __future__ import annotations
 
 import collections
-import os
-import tempfile
 from collections.abc import Awaitable, Callable, Mapping
-from typing import IO, Any, Final, NoReturn
+from typing import Any, Final, NoReturn
 
 import trio
 
 from ..._process.session import Outcome, SessionCommand
+from ..._util.files import open_anonymous_file
 from ...node._formatting.notices import Notice, Severity, notice
 from ...node.explain import why
 from ...types import QuorumView
@@ -126,7 +125,7 @@ class Hook:
         self._dropped = 0
         try:
             # We use a file, because writing to a pipe could block if the command never reads its stdin.
-            with _open_anonymous_file() as stdin:
+            with open_anonymous_file("votequorum-ipc-change") as stdin:
                 stdin.write(json_text(payload).encode() + b"\n")
                 stdin.seek(0)
                 # The command's output goes to stderr, because stdout is reserved for reporting changes.
@@ -140,14 +139,6 @@ class Hook:
         severity = Severity.NOTE if outcome.succeeded else Severity.BAD
         text = f"{outcome.command}: {outcome.detail} (for {change.event})"
         self._report(notice("exec", text, severity, **values, detail=outcome.detail))
-
-
-def _open_anonymous_file() -> IO[bytes]:
-    """Open an anonymous file. We prefer an in-memory file, because that works even if the disk is full."""
-    try:
-        return os.fdopen(os.memfd_create("votequorum-ipc-change"), "w+b")
-    except (AttributeError, OSError):  # Python was built without memfd_create, or seccomp denies it.
-        return tempfile.TemporaryFile()
 
 
 def _payload(change: Notice, view: QuorumView | None, dropped: int) -> dict[str, Any]:
