@@ -1,7 +1,9 @@
-"""`serve` under nohup, and as a background job."""
+"""`serve` under nohup or sudo, and as a background job."""
 
+import contextlib
 import os
 import pty
+import shutil
 import signal
 import subprocess
 
@@ -9,6 +11,7 @@ import pytest
 
 from harness.waiting import DEADLINE, eventually
 from tests.cli.command import COMMAND, ENVIRONMENT, run_cli
+from votequorum_ipc._process.procfs import descendants_of
 from votequorum_ipc.cli.serve.line_input import LineInput
 
 
@@ -47,6 +50,39 @@ def test_background_job_serves_until_fg(tmp_path, output):
         finally:
             if shell.poll() is None:
                 os.kill(job, signal.SIGKILL)
+                shell.kill()
+            os.close(keyboard)
+            os.close(terminal)
+
+
+@pytest.mark.extended
+@pytest.mark.real_root
+@pytest.mark.skipif(not shutil.which("sudo"), reason="sudo is not installed (apt install sudo)")
+@pytest.mark.parametrize("ending", ["", "& read line; fg"], ids=["foreground", "background"])
+def test_sudo_pipeline_reads_commands(ending):
+    """sudo only gives its terminal to a command in a pipeline when the command tries to read."""
+    prefix = f"sudo-{os.getpid()}"
+    script = f'sudo -n env PYTHONPATH="$PYTHONPATH" "$@" serve --nodes 1 --prefix {prefix} | cat {ending}'
+    argv = ["setsid", "--ctty", "sh", "-mc", script, "sh", *COMMAND]
+    keyboard, terminal = pty.openpty()
+
+    def exits_on_command():
+        os.write(keyboard, b"\nexit\n")  # sudo can discard what was typed before it took the terminal.
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            shell.wait(0.5)
+        return shell.returncode == 0
+
+    with subprocess.Popen(
+        argv, stdin=terminal, stdout=subprocess.DEVNULL, stderr=terminal, env=ENVIRONMENT
+    ) as shell:
+        try:
+            eventually(lambda: run_cli("status", "--address", f"@{prefix}-{{service}}").returncode == 0)
+            eventually(exits_on_command)
+        finally:
+            if shell.poll() is None:
+                for pid in descendants_of(shell.pid):
+                    with contextlib.suppress(ProcessLookupError):
+                        os.kill(pid, signal.SIGKILL)
                 shell.kill()
             os.close(keyboard)
             os.close(terminal)

@@ -119,9 +119,30 @@ def open_line_input(complete: Completer) -> Iterator[LineInput]:
 def _is_background_job() -> bool:
     """Return whether reading or configuring the terminal would suspend this process, and so the cluster."""
     try:
-        return os.tcgetpgrp(sys.stdin.fileno()) not in (0, os.getpgrp())
+        foreground = os.tcgetpgrp(sys.stdin.fileno())
     except OSError:  # stdin is not our controlling terminal.
         return False
+    return foreground not in (0, os.getpgrp()) and not _yields_terminal(foreground)
+
+
+def _yields_terminal(owner: int) -> bool:
+    """Return whether the process that holds our terminal will hand it over when we try to read.
+
+    sudo runs its command on a new terminal. In a pipeline, a child of sudo holds that terminal until the
+    command gets SIGTTIN. sudo then resumes the command, if it is in the foreground of the user's terminal.
+    """
+    try:
+        name = Path(f"/proc/{owner}/comm").read_bytes()
+        _state, parent, *_ = _stat_fields(owner)
+        _state, _parent, group, _session, _terminal, foreground, *_ = _stat_fields(int(parent))
+    except OSError:
+        return False
+    return name.startswith(b"sudo") and group == foreground
+
+
+def _stat_fields(pid: int) -> list[bytes]:
+    """Return the fields of /proc/PID/stat that follow the command name; see proc(5)."""
+    return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
 
 
 def _history_path() -> Path:
