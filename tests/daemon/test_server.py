@@ -214,6 +214,12 @@ async def test_connect_before_ready_raises_try_again(server: Server, echo: Echo)
         pass
 
 
+async def test_missing_dev_shm_is_named(echo: Echo, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setattr("votequorum_ipc.daemon.directory.SHM_DIRECTORY", str(tmp_path / "missing"))
+    with pytest.raises(Library, match="cannot create its buffers in /dev/shm"):
+        await connect("echo", address=ADDRESS)
+
+
 async def test_client_over_connection_limit_is_refused(server: Server, echo: Echo) -> None:
     server.admission.connections = limits.MAX_CONNECTIONS
     with pytest.raises(Library, match="descriptors"):

@@ -121,6 +121,7 @@ async def test_broken_socket_raises_library(server):
         (-errno.EAGAIN, TryAgain, "refused the connection to 'manual': EAGAIN"),
         (-errno.EMFILE, Library, "out of file descriptors"),
         (-errno.ENOSPC, NoSpace, "/dev/shm has no space left"),
+        (-errno.EROFS, Library, "cannot create its buffers in /dev/shm"),
         (-9999, Library, "unknown error 9999"),
         (1, Library, "unknown error -1"),
     ],

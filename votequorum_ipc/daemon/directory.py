@@ -8,6 +8,7 @@ Source: `handle_new_connection` in libqb's lib/ipc_setup.c.
 
 from __future__ import annotations
 
+import errno
 import os
 import tempfile
 from pathlib import Path
@@ -19,7 +20,11 @@ from ..ring.sockets import Credentials
 def make_directory(client: Credentials, fd: int) -> str:
     """Create `/dev/shm/qb-<server pid>-<client pid>-<fd>-<random>`, accessible only to the server."""
     prefix = f"qb-{os.getpid()}-{client.pid}-{fd}-"
-    return tempfile.mkdtemp(prefix=prefix, dir=SHM_DIRECTORY)
+    try:
+        return tempfile.mkdtemp(prefix=prefix, dir=SHM_DIRECTORY)
+    except (PermissionError, FileNotFoundError) as error:
+        # The client only gets the errno, and would take EACCES to mean that its user isn't allowed.
+        raise OSError(errno.EROFS, str(error)) from error
 
 
 def transfer_ownership(directory: str, client: Credentials) -> None:

@@ -232,6 +232,11 @@ def refusal(service: str, where: str, number: int) -> CsError:
             f"{_server_name(service)} refused the connection on {where}, because /dev/shm has no space left "
             "for its buffers. Free some space there, or enlarge /dev/shm"
         )
+    elif number == errno.EROFS:
+        message = (
+            f"{where} refused the connection, because the server cannot create its buffers in /dev/shm. "
+            "Mount a tmpfs there, writable and with mode 1777"
+        )
     elif number in errno.errorcode:
         reason = f"{errno.errorcode[number]} ({os.strerror(number)})"
         message = f"{where} refused the connection to {service!r}: {reason}"
