@@ -16,7 +16,7 @@ from pathlib import Path
 from votequorum_ipc import __version__
 
 from . import clone, prerequisites, results, site_packages, systemd_machine
-from .cells import CELLS, Cell, Mode, select_cells
+from .cells import CELLS, Cell, Mode, User, select_cells
 from .chroot import ROOT, Chroot, SetupError, export
 from .machine import Machine, last_report
 from .package import Builder
@@ -126,9 +126,10 @@ class Matrix:
         def run(argv: list[str]) -> subprocess.CompletedProcess[str]:
             return subprocess.run(argv, capture_output=True, text=True, check=False)
 
-        return self.run_cell(
-            cell, Environment(checkout, checkout, python, {}, enter), log, _versions(run, python)
-        )
+        versions = _versions(run, python)
+        if cell.user is User.NEWCOMER:
+            versions = Versions(python=versions.python)
+        return self.run_cell(cell, Environment(checkout, checkout, python, {}, enter), log, versions)
 
     def _from_prefix(self, cell: Cell, log: Path) -> Outcome:
         assert self._prefix is not None  # `prerequisites` has checked this.
@@ -166,6 +167,8 @@ class Matrix:
 
     def _checkout(self, cell: Cell) -> Path:
         checkout = self.directory / f"checkout-{cell.name}"
+        if cell.user is User.NEWCOMER:
+            checkout /= "votequorum_ipc"  # As `git clone` names it. The package has the same name.
         export(checkout)
         return checkout
 

@@ -31,6 +31,8 @@ class User(enum.Enum):
     ORDINARY = "ordinary user"
     CONFINED_ROOT = "root without namespaces"
     """Lacks CAP_SYS_ADMIN and cannot map itself into a user namespace, as in a default container."""
+    NEWCOMER = "ordinary user without namespaces"
+    """Also has no corosync and no compiler; see `newcomer`."""
 
 
 ALL_TESTS = ("tests",)
@@ -189,6 +191,14 @@ CELLS = (
         ALL_TESTS,
         user=User.CONFINED_ROOT,
         note="The tests that start a real corosync need namespaces, and are skipped.",
+    ),
+    Cell(
+        "newcomer",
+        "Debian 12, container",
+        Mode.CLONE,
+        ALL_TESTS,
+        user=User.NEWCOMER,
+        note="There is no corosync and no compiler, so the tests that need them are skipped.",
     ),
     Cell("conda-3.12", "Debian 12, conda-forge Python", Mode.CLONE, ALL_TESTS, conda_python="3.12"),
     Cell(

@@ -7,6 +7,7 @@ import pwd
 import subprocess
 from pathlib import Path
 
+from . import newcomer
 from .cells import Cell, User
 
 _SYSTEM_PATH = "/usr/local/bin:/usr/bin:/bin"
@@ -15,10 +16,13 @@ _SYSTEM_PATH = "/usr/local/bin:/usr/bin:/bin"
 def as_user(user: User, home: Path, argv: list[str]) -> list[str]:
     """Wrap a command so that it runs with the privileges of a cell's user."""
     environment = ["env", "-u", "MAKEFLAGS", f"HOME={home}", f"PATH={_SYSTEM_PATH}"]
+    nobody = pwd.getpwnam("nobody")
+    switch = ["setpriv", f"--reuid={nobody.pw_uid}", f"--regid={nobody.pw_gid}", "--clear-groups"]
     if user is User.ORDINARY:
-        nobody = pwd.getpwnam("nobody")
-        switch = ["setpriv", f"--reuid={nobody.pw_uid}", f"--regid={nobody.pw_gid}", "--clear-groups"]
         return [*switch, *environment, *argv]
+    if user is User.NEWCOMER:
+        # A change of user would otherwise clear the signal that stops the container with its parent.
+        return newcomer.command(home.parent, [*switch, "--pdeathsig=keep", *environment, *argv])
     if user is User.CONFINED_ROOT:
         return [*environment, "setpriv", "--bounding-set=-sys_admin,-setfcap", *argv]
     return [*environment, *argv]
@@ -37,7 +41,9 @@ def find_python(cell: Cell, directory: Path, log: Path) -> str:
 
 def set_up(cell: Cell, checkout: Path, python: str, log: Path) -> None:
     """Run `make demo`, and everything in `make test-all` except for pytest, as the cell's user."""
-    if cell.user is User.ORDINARY:
+    if cell.user is User.NEWCOMER:
+        newcomer.prepare(checkout.parent)
+    if cell.user in (User.ORDINARY, User.NEWCOMER):
         nobody = pwd.getpwnam("nobody")
         for path in [checkout, *checkout.rglob("*")]:
             os.chown(path, nobody.pw_uid, nobody.pw_gid)

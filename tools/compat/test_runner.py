@@ -11,8 +11,10 @@ from pathlib import Path
 
 import pytest
 
+from harness.skipping import require_real_root
+from tools.compat import clone, newcomer
 from tools.compat.__main__ import Environment, Matrix
-from tools.compat.cells import CELLS, Cell, Mode, select_cells
+from tools.compat.cells import CELLS, Cell, Mode, User, select_cells
 from tools.compat.chroot import ROOT, Chroot
 from tools.compat.machine import Machine, init_script, last_report
 from tools.compat.prerequisites import missing
@@ -301,3 +303,13 @@ def test_chroot_sees_bind_mounts(real_corosync: None, tmp_path: Path) -> None:
         "ls: cannot access '/home': No such file or directory",
     ], done.stderr
     assert not list((chroot.path / "checkout").iterdir())
+
+
+@pytest.mark.skipif(not shutil.which("dpkg-query"), reason="dpkg-query is missing; run the tests on Debian")
+def test_newcomer_lacks_tools(real_corosync: None, tmp_path: Path) -> None:
+    require_real_root()
+    newcomer.prepare(tmp_path)
+    script = "echo $$; id -un; command -v /usr/sbin/corosync gcc; unshare --user echo namespaces"
+    command = clone.as_user(User.NEWCOMER, tmp_path / "checkout", ["bash", "-c", script])
+    done = subprocess.run(command, cwd="/", capture_output=True, text=True, check=False)
+    assert done.stdout == "1\nnobody\n", done.stderr
