@@ -65,6 +65,8 @@ VM_TESTS = (
     "tests/against_corosync/test_calls.py::test_cmap_matches_libcmap",
     "tests/ring/test_buffer.py::test_chunk_is_freed_after_memory_barrier",
     "tests/ring/test_buffer.py::test_reader_does_not_modify_data",
+    "tests/ring/test_memory.py::test_mapped_file_uses_one_descriptor",
+    "tests/ring/test_memory.py::test_mapping_ignores_data_limit",
     "tests/against_corosync/test_protocol.py",
 )
 """A smaller version of `ARCHITECTURE_TESTS` for full-system emulation, which is about fifty times slower."""
