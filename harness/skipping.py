@@ -49,7 +49,7 @@ def require_user_namespaces() -> None:
     if subprocess.run(command, user=NOBODY, group=NOBODY, capture_output=True, check=False).returncode:
         import pytest
 
-        pytest.skip("user namespaces are not available to ordinary users")
+        pytest.skip("ordinary users cannot create user namespaces; enable that for this test")
 
 
 def require_python_in_user_namespace() -> None:

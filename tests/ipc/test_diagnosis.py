@@ -92,7 +92,7 @@ def test_hidden_socket_is_diagnosed(
     """As with PrivateTmp=yes, the kernel lists the sockets, but their paths don't exist for the client."""
     monkeypatch.setattr(addresses, "FORCE_FILESYSTEM_SOCKETS", __file__)
     if not os.access(directory, os.W_OK):
-        pytest.skip(f"{directory} is not writable")
+        pytest.skip(f"{directory} is not writable; run the tests as root")
     service = f"hidden-{os.getpid()}"
     path = Path(directory, service)
     address = None if is_default else directory + "/{service}"

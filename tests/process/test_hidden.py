@@ -81,7 +81,7 @@ def run_hidden(tmp_path):
         sandbox = ["unshare", "--pid", "--fork", "--kill-child", "--mount", "sh", "-c", mount, "sh"]
         sandbox += ["setpriv", "--bounding-set=-sys_ptrace", "--inh-caps=-sys_ptrace"]
         if subprocess.run([*sandbox, "true"], capture_output=True, check=False).returncode:
-            skip_unavailable("cannot mount /proc with hidepid")
+            skip_unavailable("cannot mount /proc with hidepid; run the tests as root, outside a container")
         argv = [*sandbox, sys.executable, "-c", PROGRAM.format(steps=steps), FAMILY, *chain]
         done = subprocess.run(
             argv, cwd=tmp_path, env=ENVIRONMENT, capture_output=True, text=True, timeout=DEADLINE, check=False

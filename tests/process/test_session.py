@@ -139,7 +139,7 @@ async def test_cancel_kills_command_even_if_prctl_is_denied(run, tmp_path, monke
 def run_in_namespaces(options, program, tmp_path):
     unshare = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child", "--mount"]
     if subprocess.run([*unshare, "--mount-proc", "true"], capture_output=True, check=False).returncode:
-        skip_unavailable("user and pid namespaces are not available")
+        skip_unavailable("user and pid namespaces are not available; enable them, or run the tests as root")
     require_python_in_user_namespace()
     argv = [*unshare, *options, sys.executable, "-c", program]
     done = subprocess.run(

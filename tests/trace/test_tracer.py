@@ -72,7 +72,7 @@ def test_helper_has_realtime_priority():
     """Without it, a busy machine makes the tracer miss connections that last only milliseconds."""
     probe = "import os; os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(1))"
     if subprocess.run([sys.executable, "-c", probe], capture_output=True, check=False).returncode:
-        pytest.skip("real-time scheduling is not available")
+        pytest.skip("real-time scheduling is not available; run the tests as root, outside a container")
     with Tracer(os.getpid()) as tracer:
         tracer.poll()
         assert os.sched_getscheduler(tracer._discovery._helper_pid) == os.SCHED_RR
@@ -228,7 +228,7 @@ def test_high_file_descriptors_are_supported():
     """File descriptors above FD_SETSIZE cannot be passed to `select`."""
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     if limits[1] < 2048:
-        skip_unavailable("the limit on open files is too low")
+        skip_unavailable("the hard limit on open files is too low; raise it to 2048")
     with contextlib.ExitStack() as stack:
         resource.setrlimit(resource.RLIMIT_NOFILE, (max(limits[0], 2048), limits[1]))
         stack.callback(resource.setrlimit, resource.RLIMIT_NOFILE, limits)

@@ -135,7 +135,9 @@ def namespaces():
     if os.geteuid() != 0:
         command.append("--map-root-user")
     if subprocess.run([*command, "true"], capture_output=True, check=False).returncode:
-        pytest.skip("cannot create pid, network and mount namespaces")
+        pytest.skip(
+            "cannot create pid, network and mount namespaces; run the tests as root, outside a container"
+        )
 
 
 @pytest.mark.parametrize(("path", "error"), [("_process", "no code to mutate"), ("../tools", "not a module")])
