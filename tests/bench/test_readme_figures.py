@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from pathlib import Path
 
 from bench.table import PAGE
@@ -17,25 +16,22 @@ def cells(page: Path, label: str) -> list[str]:
     return [cell.strip() for cell in row.split("|")[2:-1]]
 
 
-def ratio(cell: str) -> str:
-    [found] = re.findall(r"\((.*x)\)", cell)
-    return found
+def measured(label: str) -> list[str]:
+    """Return a row of the benchmark table, without the ratios."""
+    return [cell.partition(" (")[0] for cell in cells(PAGE, label)]
 
 
 def test_getinfo_time() -> None:
-    blocking = ratio(cells(PAGE, "`getinfo`, blocking")[1])
-    trio = ratio(cells(PAGE, "`getinfo`, trio")[1])
-    assert cells(README, "CPU time per `getinfo`, relative to a blocking call")[:2] == ["1x", blocking]
-    assert cells(README, "CPU time per `getinfo`, relative to a call with trio")[:2] == ["1x", trio]
+    blocking, ctypes, *_ = measured("`getinfo`, blocking")
+    trio, *_ = measured("`getinfo`, trio")
+    assert cells(README, "time per `getinfo`")[:2] == [f"{blocking} blocking, {trio} with trio", ctypes]
 
 
 def test_startup_time() -> None:
-    _, ctypes, _, tool = cells(PAGE, "start a program, call `getinfo` once, exit")
-    expected = ["1x", ratio(ctypes), ratio(tool)]
-    assert cells(README, "relative CPU time to start, query once and exit") == expected
+    ours, ctypes, _, tool = measured("start a program, call `getinfo` once, exit")
+    assert cells(README, "time to start, query once and exit") == [ours, ctypes, tool]
 
 
 def test_shared_memory() -> None:
     label = "shared memory per connection"
-    ours, ctypes, *_ = cells(PAGE, label)
-    assert cells(README, label)[:2] == [ours, ctypes.partition(" (")[0]]
+    assert cells(README, label)[:2] == measured(label)[:2]
