@@ -75,6 +75,10 @@ class Switch:
             self.host, [_forwarding(nodeid, "off"), f"link set port{nodeid} type bridge_slave fdb_flush"]
         )
 
+    def cut(self, host: Host, peer: int) -> None:
+        """Permanently drop the traffic from one node's host to `peer`."""
+        self._ip(host, [f"neigh replace {address(peer)} lladdr {_mac(0)} dev eth0 nud permanent"])
+
     @staticmethod
     def _ip(host: Host, lines: list[str]) -> None:
         done = host.run(["ip", "-batch", "-"], input="\n".join(lines) + "\n")

@@ -295,3 +295,22 @@ async def test_concurrent_tasks_share_connection(cluster3: Cluster) -> None:
         for number in range(100):
             nursery.start_soon(ask, number)
     assert wrong == []
+
+
+@pytest.mark.extended
+async def test_crash_admits_node_with_broken_link(start_cluster: StartCluster) -> None:
+    """Node 3 stays with either end of the broken link, and joins the other end when that node crashes."""
+    cluster = start_cluster(Config(nodes=three_nodes(), knet=True))
+    async with on_every_node(cluster) as handles:
+        await handles[3].trackstart(0, TrackFlags.CHANGES)
+        cluster.switch.cut(cluster[1].host, 2)
+        cluster.switch.cut(cluster[2].host, 1)
+        with trio.fail_after(DEADLINE):
+            async for event in handles[3].events():
+                if isinstance(event, NodelistNotification) and len(event.members) == 2:
+                    break
+        partner, _ = event.members
+        (outsider,) = {1, 2} - {partner}
+        cluster[partner].kill()
+        *_, notification = await until_members(handles[3], (outsider, 3))
+        assert notification.quorate

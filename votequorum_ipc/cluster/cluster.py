@@ -89,6 +89,9 @@ class Cluster:
     _links: LinkTimers | None = None
     """Only set by `_delay_links`."""
 
+    _unreachable: Collection[frozenset[int]] = ()
+    """The pairs of nodes that have no working link. Only set by `_set_network`."""
+
     _send_queues: SendQueues | None = None
     """Only set by `_hold_cpg_multicasts`."""
 
@@ -259,6 +262,13 @@ class Cluster:
             self._segment.update(dict.fromkeys(group, number))
         self._update_rings()
         return self._take_outputs()
+
+    def _set_network(
+        self, groups: Iterable[Collection[int]], unreachable: Collection[frozenset[int]]
+    ) -> Outputs:
+        """Like `partition`, but also replace the pairs of nodes that have no working link."""
+        self._unreachable = unreachable
+        return self.partition(*groups)
 
     def check_groups(self, *groups: Collection[int]) -> None:
         """Raise `ValueError` if `groups` are not valid arguments for the `partition` method."""
@@ -584,11 +594,33 @@ class Cluster:
         """Return the groups of running nodes that can reach each other."""
         running = self._nodes.keys() - self._paused.keys()
         if self._links is not None:
-            groups = self._links.split(self._group_by_ring(tuple(sorted(running))))
+            groups = self._group_by_links(running)
         else:
-            groups = self._group_by_segment(running - self._joining.keys())
+            group_nodes = self._group_by_links if self._unreachable else self._group_by_segment
+            groups = group_nodes(running - self._joining.keys())
             groups += [[nodeid] for nodeid in self._joining if nodeid in running]
         return sorted(tuple(sorted(group)) for group in groups)
+
+    def _group_by_links(self, nodeids: Iterable[int]) -> list[list[int]]:
+        """Group nodes so that all links within each group work.
+
+        Links can fail, or come up, separately. A node that reaches only part of a working ring stays outside.
+        """
+        parts = []
+        for ring in self._group_by_ring(tuple(sorted(nodeids))):
+            parts += self._merge_connected([nodeid] for nodeid in ring)
+        return self._merge_connected(parts)
+
+    def _merge_connected(self, parts: Iterable[list[int]]) -> list[list[int]]:
+        groups: list[list[int]] = []
+        for part in parts:
+            for group in groups:
+                if self._are_connected((*group, *part)):
+                    group += part
+                    break
+            else:
+                groups.append(part)
+        return groups
 
     def _group_by_segment(self, nodeids: Iterable[int]) -> list[list[int]]:
         """Group nodes by their side of the network partition."""
@@ -599,6 +631,8 @@ class Cluster:
 
     def _are_connected(self, nodeids: tuple[int, ...]) -> bool:
         if self._links is not None and not self._links.are_up(nodeids):
+            return False
+        if any(pair.issubset(nodeids) for pair in self._unreachable):
             return False
         return len(self._group_by_segment(nodeids)) == 1 and self._paused.keys().isdisjoint(nodeids)
 

@@ -96,24 +96,3 @@ class LinkTimers:
         """Return whether the links among these nodes all carry data."""
         links = _links_among(nodeids)
         return links.isdisjoint(self._down_at) and links.isdisjoint(self._up_at)
-
-    def split(self, rings: Iterable[Collection[int]]) -> list[list[int]]:
-        """Regroup the nodes of `rings`, so that the links within each group all carry data.
-
-        Links can come up at different times, so a node may reach only part of a ring. It then stays outside.
-        """
-        parts = []
-        for ring in rings:
-            parts += self._merge([nodeid] for nodeid in ring)
-        return self._merge(parts)
-
-    def _merge(self, parts: Iterable[list[int]]) -> list[list[int]]:
-        groups: list[list[int]] = []
-        for part in parts:
-            for group in groups:
-                if self.are_up(group + part):
-                    group += part
-                    break
-            else:
-                groups.append(part)
-        return groups
