@@ -3,7 +3,7 @@
 import pytest
 import trio.testing
 
-from votequorum_ipc import Access, Cfg, Cmap, NotExist, ValueType
+from votequorum_ipc import Access, Cfg, Cmap, Library, NotExist, ValueType
 from votequorum_ipc.testing import ClusterConfig, NodeConfig, simulated_cluster
 from votequorum_ipc.wire import cfg as wire
 
@@ -46,6 +46,19 @@ async def test_disconnected_tracker_agrees(cluster, cfg, tracker):
     await tracker.aclose()
     await trio.testing.wait_all_tasks_blocked()
     assert cluster.model.partitions() == [(2, 3)]
+
+
+async def test_crash_does_not_approve_shutdown(cluster, tracker):
+    """The tracker connects first, so the crash disconnects it before the requester."""
+
+    async def crash():
+        await tracker.next_event()
+        cluster.kill(1, 2)
+
+    async with Cfg.initialize(address=cluster.address(1)) as cfg, trio.open_nursery() as nursery:
+        nursery.start_soon(crash)
+        with pytest.raises(Library):
+            await cfg.try_shutdown()
 
 
 @pytest.mark.parametrize("milliseconds", [0, 200])

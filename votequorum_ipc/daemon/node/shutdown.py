@@ -105,6 +105,11 @@ class Shutdown:
             self._yes_votes += 1
         self.decide_if_complete()
 
+    def abandon(self) -> None:
+        """Drop the pending shutdown without a response, because the node has stopped."""
+        self._requester = None
+        self._engine.cancel_alarm(self._alarm)
+
     def decide_if_complete(self) -> None:
         """Approve or reject the pending shutdown if all the clients have replied."""
         if self._requester is not None and self._yes_votes + self._no_votes >= self._expected_votes:

@@ -38,7 +38,10 @@ class CfgService(NodeService):
 
     def disconnected(self, client: ServerConnection) -> None:
         super().disconnected(client)
-        self._shutdown.untrack(client)
+        if self.nodeid in self.engine.model.nodes:
+            self._shutdown.untrack(client)
+        else:
+            self._shutdown.abandon()
 
     def _stop_node(self) -> None:
         self.engine.apply(self.engine.model.leave, self.nodeid)
