@@ -119,8 +119,14 @@ def test_limits_match_corosync():
             "votequorum qdevice_get_extra_info",
             "votequorum qdevice_set_extra_info",
         },
-        16 << 10: {"cmap get", "cmap notify_callback", "cmap set"},
-        1 << 20: {"cpg deliver_callback", "cpg mcast", "cpg partial_deliver_callback", "cpg partial_mcast"},
+        16 << 10: {"cmap notify_callback", "cmap set"},
+        1 << 20: {
+            "cmap get",
+            "cpg deliver_callback",
+            "cpg mcast",
+            "cpg partial_deliver_callback",
+            "cpg partial_mcast",
+        },
     }
 
 

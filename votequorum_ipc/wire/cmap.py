@@ -13,6 +13,9 @@ _KEY = MarName()
 VALUE_MAXLEN = 16 * 1024
 """The maximum size of a value, in bytes (ICMAP_MAX_VALUE_LEN in icmap.c)."""
 
+_MAX_BUFFER_SIZE = 1 << 20
+"""A caller's buffer can exceed any value. Its limit is libcmap's maximum message size (IPC_REQUEST_SIZE)."""
+
 SET = MESSAGES.request(
     "set",
     0,
@@ -33,9 +36,9 @@ GET_RESPONSE = MESSAGES.response(
     2,
     "value_len" / c.Int64un,
     *padded("type" / c.Int8un),
-    "value" / RestOfMessage(most=VALUE_MAXLEN),
+    "value" / RestOfMessage(most=_MAX_BUFFER_SIZE),
 )
-"""If the client set `value_len` to 0 in its request, `value` is empty."""
+"""`value` is as long as the buffer in the request, so it is empty if the client set `value_len` to 0."""
 
 ADJUST_INT = MESSAGES.request("adjust_int", 3, "key_name" / _KEY, *padded("step" / c.Int32sn))
 ADJUST_INT_RESPONSE = MESSAGES.response("adjust_int", 3)

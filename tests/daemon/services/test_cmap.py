@@ -56,7 +56,7 @@ async def test_get_needs_space_for_the_value(cmap):
     value = b"corosync_votequorum\0"
     for size in (1, len(value) - 1):
         assert await call(cmap, wire.GET, key_name=key, value_len=size) is CsErrorCode.INVALID_PARAM
-    for size in (0, len(value), len(value) + 8):
+    for size in (0, len(value), len(value) + 8, wire.VALUE_MAXLEN + 1):
         response = await call(cmap, wire.GET, key_name=key, value_len=size)
         assert (response.value_len, len(response.value)) == (len(value), size)
 
