@@ -46,5 +46,15 @@ def test_gdb_string_is_not_padded(data):
     assert messages(f'$1 = "{escaped}"') == [(1, data)]
 
 
+@pytest.mark.parametrize(
+    ("printed", "data"),
+    [('café"', "café".encode()), ("\", '€' <repeats 12 times>", "€".encode() * 12)],
+    ids=["character", "repeated"],
+)
+def test_gdb_string_in_utf8_locale(printed, data):
+    header = "".join(f"\\{byte:03o}" for byte in HEADER_ONLY)
+    assert messages(f'$1 = "{header}{printed}') == [(1, HEADER_ONLY + data)]
+
+
 def test_literal_in_comment_is_found():
     assert messages(f"# {REQUEST}") == [(1, REQUEST)]

@@ -131,7 +131,7 @@ def _parse_line(line: str, number: int, budget: RepeatBudget, transfer: Transfer
         return _Line(line, Pasted(number, b""), line)
     gdb_value = _GDB_STRING_START.match(line)
     if gdb_value:
-        data = _parse_gdb_string(line, gdb_value.end(), number, budget)
+        data = _parse_gdb_string(line[gdb_value.end() :], number, budget)
         return _Line(line, Pasted(number, data), line)
     if transfer is not None:
         return _Line(line, _parse_transfer(line, number, transfer), line)
@@ -179,9 +179,12 @@ def _unescape(text: str) -> bytes:
     return text.encode("latin-1", "replace").decode("unicode_escape", "replace").encode("latin-1", "replace")
 
 
-def _parse_gdb_string(line: str, position: int, number: int, budget: RepeatBudget) -> bytes:
+def _parse_gdb_string(value: str, number: int, budget: RepeatBudget) -> bytes:
     r"""Parse gdb's notation for a char array: `"\002\000", '\000' <repeats 249 times>, "\001"`."""
+    # In a UTF-8 locale, gdb prints the bytes of a printable character as that character.
+    line = value.encode("utf-8", "replace").decode("latin-1")
     data = bytearray()
+    position = 0
     while line.startswith(('"', "'"), position):
         literal, position = _parse_literal(line, position, number)
         repeats = _GDB_REPEATS.match(line, position)
@@ -192,6 +195,8 @@ def _parse_gdb_string(line: str, position: int, number: int, budget: RepeatBudge
         if line.startswith("...", position):
             raise line_error(number, GDB_TRUNCATED)
         position += len(", ")
+    if line.startswith("<incomplete sequence", position):
+        raise line_error(number, "gdb can omit a character before an incomplete sequence; print with p/x")
     # gdb omits the last byte of the array if it is NUL.
     if declared_size(data) == len(data) + 1:
         data.append(0)
