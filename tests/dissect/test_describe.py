@@ -1,11 +1,12 @@
 """Tests for the human-readable descriptions of messages."""
 
+import construct as c
 import pytest
 
 from protocol_specs.frames import find, layout_of, load
 from votequorum_ipc.dissect import _MUTATING_REQUESTS, changes, describe, describe_opaque
 from votequorum_ipc.types import InfoFlags, NodeState, ShutdownFlags, TrackFlags, TrackType, ValueType
-from votequorum_ipc.wire import SERVICES, cfg, cmap, cpg, quorum, votequorum
+from votequorum_ipc.wire import SERVICES, ServiceMessages, cfg, cmap, cpg, quorum, votequorum
 
 
 @pytest.mark.parametrize(
@@ -135,6 +136,25 @@ def test_group_change_shows_who_left():
         group_name="g", member_list=[(1, 10, 0)], left_list=[(2, 20, 3)], joined_list=[]
     )
     assert describe(cpg.CONFCHG_CALLBACK, data) == "confchg_callback: 'g', members 1:10, left 2:20"
+
+
+@pytest.mark.parametrize(
+    ("count", "text"),
+    [
+        (0, "OK, no members"),
+        (2, "OK, members 1:10 2:20"),
+        (385, "malformed: membership.member_count: 385 members do not fit in the list"),
+    ],
+)
+def test_membership_shows_counted_entries(count, text):
+    entries = [{"nodeid": nodeid, "pid": nodeid * 10, "reason": 0} for nodeid in range(1, 385)]
+    data = cpg.MEMBERSHIP_RESPONSE.encode(member_count=count, member_list=cpg.ADDRESS[384].build(entries))
+    assert describe(cpg.MEMBERSHIP_RESPONSE, data) == text
+
+
+def test_own_message_may_share_a_name():
+    layout = ServiceMessages("store").response("get", 0, "count" / c.Int32un)
+    assert describe(layout, layout.encode(count=1)) == "OK, count 1"
 
 
 def test_nodelist_shows_who_joined():

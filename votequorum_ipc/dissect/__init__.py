@@ -16,7 +16,7 @@ from typing import Any, Final
 
 from ..errors import CsErrorCode, MessageError
 from ..types import QDEVICE_NODEID, InfoFlags, NodeState, QuorumType, ShutdownFlags, TrackFlags, TrackType
-from ..wire import Kind, Layout, message_id, reply_error
+from ..wire import Kind, Layout, cfg, cmap, cpg, message_id, reply_error, votequorum
 from ..wire.values import decode_value
 
 __all__ = ["changes", "describe"]
@@ -106,8 +106,8 @@ def error_name(error: int) -> str:
 
 
 def _describe_fields(message: Layout, fields: Any) -> str:
-    if message.title in _MESSAGE_FORMATTERS:
-        return _MESSAGE_FORMATTERS[message.title](fields)
+    if message in _MESSAGE_FORMATTERS:
+        return _MESSAGE_FORMATTERS[message](fields)
     descriptions = []
     for name, value in fields._asdict().items():
         if name in _FIELD_FORMATTERS:
@@ -188,6 +188,14 @@ def _format_key_change(event: Any) -> str:
     return f"{event.key_name!r} was {old}, is {new}"
 
 
+def _format_membership_response(response: Any) -> str:
+    count = response.member_count
+    if count * cpg.ADDRESS.sizeof() > len(response.member_list):
+        raise MessageError(f"{count} members do not fit in the list", field="membership.member_count")
+    members = cpg.ADDRESS[count].parse(response.member_list)
+    return _format_list("members", [(each.nodeid, each.pid, each.reason) for each in members]) or "no members"
+
+
 def _format_shutdown(message: Any) -> str:
     return _format_enum(ShutdownFlags, message.flags)
 
@@ -232,12 +240,13 @@ _FIELD_FORMATTERS: Final[Mapping[str, Callable[[Any], str]]] = {
 }
 """Custom formatters, keyed by field name. We don't prefix their output with the field name."""
 
-_MESSAGE_FORMATTERS: Final[Mapping[str, Callable[[Any], str]]] = {
-    "getinfo response": _format_getinfo_response,
-    "set request": _format_set_request,
-    "get response": _format_get_response,
-    "notify_callback event": _format_key_change,
-    "tryshutdown request": _format_shutdown,
-    "testshutdown event": _format_shutdown,
+_MESSAGE_FORMATTERS: Final[Mapping[Layout, Callable[[Any], str]]] = {
+    votequorum.GETINFO_RESPONSE: _format_getinfo_response,
+    cmap.SET: _format_set_request,
+    cmap.GET_RESPONSE: _format_get_response,
+    cmap.NOTIFY_CALLBACK: _format_key_change,
+    cfg.TRYSHUTDOWN: _format_shutdown,
+    cfg.TESTSHUTDOWN: _format_shutdown,
+    cpg.MEMBERSHIP_RESPONSE: _format_membership_response,
 }
-"""Custom formatters for messages that can't be shown field by field, keyed by message name and kind."""
+"""Custom formatters for messages that can't be shown field by field."""
