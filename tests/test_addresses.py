@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from votequorum_ipc import Cfg, Cmap, Cpg, Library, Quorum, Votequorum, ipc
+from votequorum_ipc.testing import in_place_of_corosync
 
 other_clients = pytest.mark.parametrize("client", [Quorum, Cmap, Cfg, Cpg])
 
@@ -16,6 +17,14 @@ async def test_reading_key_keeps_votes(cluster):
         before = await vq.getinfo()
         assert await cmap.get("totem.cluster_name") == "simulated"
         assert await vq.getinfo() == before
+
+
+async def test_reading_key_at_stand_in_keeps_votes(cluster):
+    with in_place_of_corosync(cluster.address(1).replace("{service}", "votequorum")):
+        async with Votequorum.initialize() as vq, Cmap.initialize() as cmap:
+            before = await vq.getinfo()
+            assert await cmap.get("totem.cluster_name") == "simulated"
+            assert await vq.getinfo() == before
 
 
 @other_clients
