@@ -20,6 +20,7 @@ from .command import run_cli, start
         "a||b",
         "a 'x' | b 'y'",
         "a; b",
+        "a\nb",
         "a & b",
         "a >/dev/null",
         "a < file",
@@ -45,6 +46,8 @@ def test_shell_syntax_warns(line, capfd):
         "curl http://host/?a=1&b=2",
         "grep -q ^Primary$ role",
         "grep -F '$HOME' file",
+        "\na\n",
+        "sh -c 'a\nb'",
     ],
 )
 def test_plain_arguments_do_not_warn(line, capfd):

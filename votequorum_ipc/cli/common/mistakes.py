@@ -16,7 +16,7 @@ from .output import LossyOutput
 
 _QUOTED: Final = re.compile(r"""\\.|'[^']*'|"(?:\\.|[^"\\])*\"""", re.DOTALL)
 
-_SHELL_SYNTAX: Final = re.compile(r"&&|&(?!\S)|\|\|?|[;<>`]|\$\(|\$\{?\w+\}?")
+_SHELL_SYNTAX: Final = re.compile(r"&&|&(?!\S)|\|\|?|[;\n<>`]|\$\(|\$\{?\w+\}?")
 """Operators and expansions. A single & inside a word is more likely part of a URL."""
 
 _QUOTED_EXPANSION: Final = re.compile(r'"[^\s\\]*?(\$\(|\$\{?[A-Za-z_]\w*\}?(?=\S*\Z))')
@@ -54,7 +54,7 @@ def warn_if_passed(flags: Collection[str], condition: str) -> None:
 
 def warn_about_shell_syntax(command_line: str) -> None:
     """Warn if a valid command line that runs without a shell seems to need one."""
-    found = _SHELL_SYNTAX.findall(_QUOTED.sub("''", command_line))
+    found = _SHELL_SYNTAX.findall(_QUOTED.sub("''", command_line).strip())
     for quoted in _QUOTED.findall(command_line):
         if expansion := _QUOTED_EXPANSION.match(quoted):
             found.append(expansion[1])
