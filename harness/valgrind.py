@@ -10,9 +10,9 @@ from .daemon import Daemon
 from .installation import program
 
 
-def write_wrapper(directory: Path) -> str:
+def write_wrapper(directory: Path, *options: str) -> str:
     """Create a script that runs corosync under valgrind, and return its path for the COROSYNC variable."""
-    command = ["valgrind", "--undef-value-errors=no", "--vgdb=no", "--leak-check=full", program()]
+    command = ["valgrind", "--undef-value-errors=no", "--vgdb=no", "--leak-check=full", *options, program()]
     wrapper = directory / "corosync"
     wrapper.write_text(f'#!/bin/sh\nexec {shlex.join(command)} "$@"\n')
     wrapper.chmod(0o755)

@@ -437,8 +437,10 @@ def no_supervisor_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture
-def under_valgrind(real_corosync: None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Make `start_daemon` run corosync under valgrind."""
+def under_valgrind(
+    real_corosync: None, request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Make `start_daemon` run corosync under valgrind. An indirect parameter lists additional options."""
     if not shutil.which("valgrind"):
         pytest.skip("valgrind is not installed")
-    monkeypatch.setenv("COROSYNC", valgrind.write_wrapper(tmp_path))
+    monkeypatch.setenv("COROSYNC", valgrind.write_wrapper(tmp_path, *getattr(request, "param", [])))

@@ -250,6 +250,41 @@ async def test_iterator_during_reloads(under_valgrind, start_daemon):
 
 
 @pytest.mark.thorough
+@pytest.mark.parametrize("under_valgrind", [["--freelist-vol=100000"]], indirect=True, ids=["reuse"])
+async def test_iterator_during_reconnects(under_valgrind, start_daemon):
+    """The keys contain the connection's address, so valgrind must reuse freed memory, as malloc does."""
+    daemon = start_daemon(Config())
+
+    @contextlib.asynccontextmanager
+    async def client():
+        setup = await set_up("votequorum", 8192, None)
+        with setup.socket:
+            yield setup.response.connection
+        await eventually_async(lambda: len(daemon.connections()) == 1)
+
+    with daemon.namespace():
+        async with Cmap.initialize(map="stats") as statistics:
+            request = statistics.connection.request
+            # The first connections get addresses that are never reused.
+            for _ in range(20):
+                async with client():
+                    pass
+            async with client() as address:
+                response = await request(cmap.ITER_INIT.encode(prefix="stats.ipcs.service5."))
+                handle = cmap.ITER_INIT_RESPONSE.decode(response).iter_handle
+                advance = cmap.ITER_NEXT.encode(iter_handle=handle)
+                await request(advance)
+            assert not memory_faults(daemon)
+            for _ in range(100):
+                async with client() as next_address:
+                    if next_address == address:
+                        break
+            with contextlib.suppress(Library):
+                await request(advance)
+    assert memory_faults(daemon)
+
+
+@pytest.mark.thorough
 @pytest.mark.parametrize("disconnects", [True, False])
 def test_disconnect_during_registration(under_valgrind, start_cluster, disconnects):
     nodes = start_cluster(Config(nodes=(Node(1), Node(2)), device=Device(), totem=SLOW_TOTEM))

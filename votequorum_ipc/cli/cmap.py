@@ -165,6 +165,9 @@ def list_keys(prefixes: tuple[str, ...], binary: bool, target: _Target) -> None:
     """List keys and their values.
 
     If you give one or more prefixes, only the keys that start with those prefixes are listed.
+
+    As with corosync-cmapctl, listing the statistics under stats.ipcs. can crash corosync while another
+    process keeps reconnecting. With -m stats, give a prefix that excludes them, such as stats.knet.
     """
 
     async def read(cmap: Cmap) -> list[tuple[str, TypedValue]]:
