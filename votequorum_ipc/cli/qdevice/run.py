@@ -56,7 +56,11 @@ def _parse_requirement(text: str) -> int | None:
     help="How many commands must succeed. Default: all.",
 )
 @seconds_option(
-    "--interval", 2.0, "Seconds between runs of the commands.", minimum=_MIN_SECONDS, maximum=_MAX_SECONDS
+    "--interval",
+    2.0,
+    "Seconds between runs of the commands, but at most a third of quorum.device.timeout.",
+    minimum=_MIN_SECONDS,
+    maximum=_MAX_SECONDS,
 )
 @seconds_option(
     "--timeout",

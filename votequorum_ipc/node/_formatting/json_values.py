@@ -92,8 +92,7 @@ def overview_json(overview: Overview) -> dict[str, Any]:
         "totem": None,
         "scheduling_misses": None,
     }
-    # corosync reports links only for the knet transport. If there are several nodes but the list is empty,
-    # the links are unknown, so we leave the value null.
+    # If there are several nodes but the list is empty, the links are unknown, so we leave the value null.
     if overview.links is not None and (overview.links or len(status.configured) <= 1):
         result["links"] = [link_json(link, status) for link in overview.links]
     statistics = overview.statistics
