@@ -260,6 +260,13 @@ async def wait():
 threading.Thread(target=trio.run, args=(wait,), daemon=True).start()
 ready.wait()
 """,
+    "with a handle that outlives our modules": """
+trio.run(handle.finalize)
+modules = dict(sys.modules)
+os.modules = modules
+os.handle = handle
+del handle
+""",
 }
 
 

@@ -440,10 +440,11 @@ class Connection:
     async def __aexit__(self, *exc_info: object) -> None:
         await self.aclose()
 
-    def __del__(self) -> None:
-        # `_lifetime` is missing if __init__() failed. At interpreter exit, an atexit hook does the cleanup.
+    def __del__(self, _is_finalizing: Callable[[], bool] = sys.is_finalizing) -> None:
+        # `_lifetime` is missing if __init__() failed. At interpreter exit, an atexit hook does the cleanup,
+        # and this module's globals may already be None.
         lifetime = getattr(self, "_lifetime", None)
-        if lifetime is not None and not sys.is_finalizing():
+        if lifetime is not None and not _is_finalizing():
             lifetime.close_leaked()
 
     def __repr__(self) -> str:
