@@ -279,6 +279,25 @@ def test_interpreter_exit_is_silent(shm_daemon: Daemon, ending: str) -> None:
     eventually(lambda: not list(Path("/dev/shm").glob(f"qb-{shm_daemon.pid}-{pid}-*")))
 
 
+CLOSE_AT_EXIT = """
+import atexit, os
+from votequorum_ipc.blocking import Votequorum
+
+@atexit.register
+def close():
+    handle.finalize()
+    print(len(os.listdir("/proc/self/fd")) - before)
+
+before = len(os.listdir("/proc/self/fd"))
+handle = Votequorum.initialize()
+"""
+
+
+def test_closing_in_exit_handler_leaks_nothing(daemon: Daemon) -> None:
+    done = run(daemon, CLOSE_AT_EXIT)
+    assert (done.stdout, done.stderr) == ("0\n", "")
+
+
 def test_open_handle_warns_at_exit(daemon: Daemon) -> None:
     done = run(daemon, OPEN, "-Wdefault")
     assert done.returncode == 0

@@ -100,8 +100,11 @@ class MappedMemory(Memory):
     def close(self) -> None:
         self.words.release()
         self.content.close()
+        fd = self._fd
         self._fd = -1  # so that `length` can never move the position of another file
-        self._close_fd()
+        # Calling the finalizer would do nothing once the exit handler of `weakref` has run.
+        if self._close_fd.detach():
+            os.close(fd)
 
 
 class GuardedMemory(Memory):
