@@ -274,6 +274,24 @@ def test_watchdog_prints_traceback_before_sigkill(monkeypatch: pytest.MonkeyPatc
     timers[signal.SIGKILL].set.assert_called_once_with(105)
 
 
+@pytest.mark.parametrize(("lock", "killed_at"), [("job", 105), (None, 108)])
+async def test_stall_only_counts_with_a_lock(
+    monkeypatch: pytest.MonkeyPatch, lock: str | None, killed_at: float
+) -> None:
+    """The deadline passes at 100, and the runner notices at 103. Only a lock's next holder relies on it."""
+
+    async def notice_deadline(_permit, _work, set_deadline, _report) -> None:
+        set_deadline(100)
+
+    timers = collections.defaultdict(mock.Mock)
+    monkeypatch.setattr(coroutine, "KillTimer", timers.__getitem__)
+    monkeypatch.setattr(coroutine, "faulthandler", mock.Mock())
+    monkeypatch.setattr(coroutine, "boottime", lambda: 103)
+    monkeypatch.setattr(coroutine, "run_permitted", notice_deadline)
+    await run_while_quorate(trio.sleep_forever, lock=lock, stop_within=5)
+    timers[signal.SIGKILL].set.assert_called_once_with(killed_at)
+
+
 def test_process_is_killed_if_task_ignores_cancellation(
     threaded_cluster: SimulatedClusterProxy,
 ) -> None:

@@ -202,7 +202,7 @@ async def test_late_renewal_does_not_count(virtual_time):
 
     permit = SuspendedPermit(Permission(10, "arrives at 6"), Permission(100, "arrives at 12"))
     await permit.run(None, "done")
-    assert permit.deadlines[:2] == [10, 12]
+    assert permit.deadlines[:2] == [10, 10]
 
 
 async def test_stopping_ignores_new_permission(virtual_time):

@@ -17,7 +17,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from numbers import Real
 from typing import Final, TypeVar, TypeVarTuple
 
-from .._util.kernel import KillTimer
+from .._util.kernel import KillTimer, boottime
 from .._util.printing import printable
 from ..errors import InvalidParam
 from .lock import LockPermit
@@ -71,7 +71,8 @@ async def run_while_quorate(
     then killed with SIGKILL:
 
     - `work` takes more than `stop_within` seconds to finish after this function has cancelled it. The other
-      nodes may have taken over by then. A cancellation by the caller doesn't start this timer.
+      nodes may have taken over by then. With a `lock`, if a stall has delayed the cancellation, the delay
+      counts too. A cancellation by the caller doesn't start this timer.
     - The event loop is blocked for longer than a normal failover plus `stop_within` (about 20 s in total for
       three nodes by default), even while the node is quorate. Under trio, the same limit applies to the time
       that `work` takes to finish after the caller has cancelled it, because quorum is no longer tracked.
@@ -113,7 +114,7 @@ async def run_while_quorate(
     call = functools.partial(work, *args)
     if not watchdog:
         return await run_permitted(permit, call, lambda deadline: None, _report)
-    with _open_watchdog(stop_within) as set_deadline:
+    with _open_watchdog(stop_within, forgive_stalls=lock is None) as set_deadline:
         return await run_permitted(permit, call, set_deadline, _report)
 
 
@@ -140,10 +141,11 @@ def make_permit(
 
 
 @contextlib.contextmanager
-def _open_watchdog(stop_within: float) -> Iterator[Callable[[float], None]]:
+def _open_watchdog(stop_within: float, *, forgive_stalls: bool = False) -> Iterator[Callable[[float], None]]:
     """Start a watchdog, and yield a function that sets its deadline.
 
-    The watchdog kills this process `stop_within` seconds after the most recently set deadline.
+    The watchdog kills this process `stop_within` seconds after the most recently set deadline. With
+    `forgive_stalls`, a deadline that has already passed counts from the time at which it is set.
     """
     # The handler is never unregistered, because a concurrent call may still need it.
     faulthandler.register(_TRACEBACK_SIGNAL, file=_STDERR_FD)
@@ -153,6 +155,8 @@ def _open_watchdog(stop_within: float) -> Iterator[Callable[[float], None]]:
     ):
 
         def set_deadline(deadline: float) -> None:
+            if forgive_stalls:
+                deadline = max(deadline, boottime())
             traceback_timer.set(deadline + stop_within - _TRACEBACK_LEAD_TIME)
             kill_timer.set(deadline + stop_within)
 

@@ -148,7 +148,8 @@ class _PermitTracker:
         """
         permission = await self._renew_until_revoked()
         self.interrupted = True
-        self._set_deadline(boottime())
+        # After a stall, the deadline may be long past. A lock's next holder counts from there.
+        self._set_deadline(min(self._deadline, boottime()))
         self._report_if_new(Action.STOP, permission)
         cancel_work()
         # The permit only talks to corosync while we await it, so keep awaiting it while the work stops. Even
