@@ -20,6 +20,7 @@ import pytest
 import trio
 
 from harness.backends import in_each_loop, task_group
+from harness.skipping import require_python_in_user_namespace, skip_unavailable
 from harness.waiting import DEADLINE, eventually_async
 from tests.cli.command import ENVIRONMENT
 from tests.running.support import shorten_timeouts
@@ -290,6 +291,27 @@ async def test_stall_only_counts_with_a_lock(
     monkeypatch.setattr(coroutine, "run_permitted", notice_deadline)
     await run_while_quorate(trio.sleep_forever, lock=lock, stop_within=5)
     timers[signal.SIGKILL].set.assert_called_once_with(killed_at)
+
+
+HANGS_WITH_BLOCKED_SIGNALS = """
+import signal
+from votequorum_ipc.running.coroutine import _open_watchdog
+
+signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+with _open_watchdog(stop_within=1) as set_deadline:
+    set_deadline(0)
+    signal.pause()
+"""
+
+
+def test_watchdog_ends_pid_1() -> None:
+    """The kernel would discard a SIGKILL from the process's own timer."""
+    container = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child"]
+    if subprocess.run([*container, "true"], capture_output=True, check=False).returncode:
+        skip_unavailable("user and pid namespaces are not available")
+    require_python_in_user_namespace()
+    argv = [*container, sys.executable, "-c", HANGS_WITH_BLOCKED_SIGNALS]
+    assert subprocess.run(argv, env=ENVIRONMENT, timeout=DEADLINE, check=False).returncode == 63
 
 
 def test_process_is_killed_if_task_ignores_cancellation(

@@ -30,6 +30,9 @@ _TIMER_ABSTIME: Final = 1
 _PR_SET_PDEATHSIG: Final = 1
 _PR_SET_CHILD_SUBREAPER: Final = 36
 
+_EXIT_SIGNAL: Final = signal.SIGRTMAX - 1
+"""Takes the place of SIGKILL for pid 1. The watchdog uses SIGRTMAX itself for its traceback."""
+
 _SIGEVENT: Final = struct.Struct("Pii48x")
 """`struct sigevent`: sigev_value, sigev_signo, sigev_notify and padding."""
 
@@ -80,6 +83,20 @@ class KillTimer:
 
     def close(self) -> None:
         _timers.timer_delete(self._timer)
+
+
+def prepare_fatal_signal() -> int:
+    """Return a signal with which a `KillTimer` can end this process, without running any Python code.
+
+    The kernel discards a SIGKILL that pid 1, such as a container's main process, sends to itself. pid 1 only
+    gets signals that it handles (pid_namespaces(7)), so we make _exit(2) the handler of a spare one. The exit
+    status is then that signal's number.
+    """
+    if os.getpid() != 1:
+        return signal.SIGKILL
+    _libc.signal(_EXIT_SIGNAL, _libc._exit)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, {_EXIT_SIGNAL})  # An init often blocks all signals.
+    return _EXIT_SIGNAL
 
 
 def become_subreaper() -> None:

@@ -17,7 +17,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from numbers import Real
 from typing import Final, TypeVar, TypeVarTuple
 
-from .._util.kernel import KillTimer, boottime
+from .._util.kernel import KillTimer, boottime, prepare_fatal_signal
 from .._util.printing import printable
 from ..errors import InvalidParam
 from .lock import LockPermit
@@ -79,6 +79,10 @@ async def run_while_quorate(
 
     Both limits include any time during which the machine is suspended or the process is stopped by a signal.
     If a limit expires during that time, the process is killed without a traceback.
+
+    pid 1, such as the main process of a container, can't send itself SIGKILL. It gets signal 63 instead, and
+    exits with that status, so it must not handle, block or wait for that signal during the call. If it is
+    stopped when a limit expires, it exits as soon as it continues.
 
     Child processes started by `work` are not killed. Use `votequorum-ipc run` if you need that.
 
@@ -151,7 +155,7 @@ def _open_watchdog(stop_within: float, *, forgive_stalls: bool = False) -> Itera
     faulthandler.register(_TRACEBACK_SIGNAL, file=_STDERR_FD)
     with (
         contextlib.closing(_create_timer(_TRACEBACK_SIGNAL)) as traceback_timer,
-        contextlib.closing(_create_timer(signal.SIGKILL)) as kill_timer,
+        contextlib.closing(_create_timer(prepare_fatal_signal())) as kill_timer,
     ):
 
         def set_deadline(deadline: float) -> None:
