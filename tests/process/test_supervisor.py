@@ -3,12 +3,14 @@
 import math
 import os
 import socket
+from unittest import mock
 
 import pytest
 import trio
 import trio.testing
 
 from harness.waiting import DEADLINE, eventually_async
+from votequorum_ipc._process import supervised
 from votequorum_ipc._process.supervised import SupervisedProcess
 from votequorum_ipc._process.supervisor import Job, receive_message, send_message
 
@@ -42,6 +44,27 @@ async def test_stop_waits_for_handover(mock_clock, tmp_path, monkeypatch):
             await trio.testing.wait_all_tasks_blocked()
             mock_clock.jump(11)
             await trio.testing.wait_all_tasks_blocked()
+
+
+async def test_failed_cleanup_prevents_handover(tmp_path, monkeypatch):
+    monkeypatch.setattr("votequorum_ipc._process.supervisor._PARENT_TIMEOUT", 0)
+    log, handover = tmp_path / "log", tmp_path / "handover"
+    job = Job(["sleep", "60"], os.environ, DEADLINE, "exit 4", log.write_text, on_parent_lost=handover.touch)
+    await SupervisedProcess(job, deadline=0).wait()
+    assert "exit status 4" in log.read_text()
+    assert not handover.exists()
+
+
+def test_cleanup_without_supervisor_logs_failure(monkeypatch):
+    """Everything that would affect this process or its children is replaced."""
+    monkeypatch.setattr(supervised, "survive_forwarded_signals", mock.Mock())
+    monkeypatch.setattr(supervised, "ProcessTree", mock.Mock())
+    monkeypatch.setattr(supervised, "stop_and_clean_up", mock.Mock(return_value="the cleanup failed"))
+    log = []
+    process = SupervisedProcess(Job(["true"], os.environ, DEADLINE, log=log.append), math.inf)
+    trio.run(process.wait)
+    process.stop_without_supervisor()
+    assert log == ["may have left something running: the cleanup failed"]
 
 
 async def test_shutdown_step_gets_no_sigterm(tmp_path):

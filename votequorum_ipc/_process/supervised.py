@@ -153,7 +153,8 @@ class SupervisedProcess:
         if self.poll() is None:
             os.kill(self._supervisor_pid, signal.SIGKILL)
         deadline = min(self._stop_deadline, boottime() + self._job.stop_within)
-        stop_and_clean_up(ProcessTree(), self._job, deadline)
+        if stop_error := stop_and_clean_up(ProcessTree(), self._job, deadline):
+            self._job.log(f"may have left something running: {stop_error}")
 
     def _send(self, *message: object) -> None:
         if self._result is None:

@@ -75,7 +75,8 @@ class Job:
     log: Callable[[str], None] = _do_nothing
     """Logs a message, prefixed with the command's name. Must not block."""
     on_parent_lost: Callable[[], None] = _do_nothing
-    """If the parent dies or hangs, the supervisor calls this function once the command has stopped."""
+    """If the parent dies or hangs, the supervisor calls this function once the command has stopped, unless
+    the cleanup command has failed."""
     stdin: int | None = None
     """The command's stdin, as in `subprocess.Popen`."""
     stdout: int | None = None
@@ -273,7 +274,11 @@ class _Supervisor:
         stop_deadline = min(boottime(), self._deadline) + job.stop_within
         stop_error = stop_and_clean_up(self._tree, job, stop_deadline)
         send_message(self._channel, "stopped")
-        self._check_parent(process, exited)
+        if self._is_parent_lost(process, exited):
+            if stop_error:
+                job.log(f"may have left something running: {stop_error}")
+            else:
+                job.on_parent_lost()
         return Result(exited, self._tree.returncode(process), leftovers, stop_error=stop_error)
 
     def _wait_for_exit(self, process: Process) -> bool:
@@ -285,17 +290,18 @@ class _Supervisor:
             self._tree.wait(self._deadline, self._channel.fileno())
         return True
 
-    def _check_parent(self, process: Process, exited: bool) -> None:
-        """Call `on_parent_lost` if the parent is dead or hung."""
+    def _is_parent_lost(self, process: Process, exited: bool) -> bool:
+        """Return whether the parent is dead or hung."""
         if not exited and not self._stop_requested:
             # A healthy parent notices the expired deadline too, and sends "stop".
             self._tree.wait(boottime() + _PARENT_TIMEOUT, self._channel.fileno())
         self._handle_messages(process)
         if self._parent_died:
-            self._job.on_parent_lost()
-        elif not exited and not self._stop_requested:
-            self._job.log("was stopped because the main votequorum-ipc process is not responding")
-            self._job.on_parent_lost()
+            return True
+        if exited or self._stop_requested:
+            return False
+        self._job.log("was stopped because the main votequorum-ipc process is not responding")
+        return True
 
     def _handle_messages(self, process: Process) -> None:
         while not self._parent_died:
