@@ -199,6 +199,25 @@ async def test_lock_is_lost_if_config_becomes_unsafe(
         await permit.release(final=True)
 
 
+async def test_lock_is_acquired_after_master_wins_ends(virtual_time: trio.testing.MockClock) -> None:
+    async with (
+        simulated_cluster(nodes=2, device=DeviceConfig(votes=1)) as cluster,
+        Votequorum.initialize(address=cluster.address(1)) as vq,
+        aclosing(LockPermit("remedy", stop_within=1, address=cluster.address(1))) as permit,
+    ):
+        await vq.qdevice_register("disk")
+        await vq.qdevice_master_wins("disk", True)
+        while "master_wins" not in (await permit.next_permission()).reason:
+            pass
+        with trio.move_on_after(20):
+            while True:
+                assert "master_wins" in (await permit.next_permission()).reason
+        await vq.qdevice_master_wins("disk", False)
+        with trio.fail_after(100):
+            while (await permit.next_permission()).deadline is None:
+                pass
+
+
 async def test_lock_survives_reload_without_reconnecting(
     shm_daemon: Daemon, instant_lock: None, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -28,6 +28,9 @@ from .settings import Settings, read_settings
 _RESPONSE_TIMEOUT: Final = 10.0
 """How long to wait for corosync to accept a connection and respond, in seconds."""
 
+_RECHECK_INTERVAL: Final = 5.0
+"""How often to reread an unsafe configuration, in seconds. No event reports the end of master_wins."""
+
 _log = logging.getLogger(__package__)
 
 
@@ -74,6 +77,7 @@ class LockPermit:
         self._contender = Contender(os.urandom(8).hex(), default_terms, boottime())
         self._reset_connection()
         self._next_tick = 0.0
+        self._next_recheck = math.inf
         self._has_read_terms = False
         self._last_permission: Permission | None = None
         self._granted = False
@@ -184,7 +188,7 @@ class LockPermit:
 
     async def _exchange(self, group: LockGroup) -> None:
         """Send the queued messages, then wait for events and dispatch them."""
-        if group.config_changed:
+        if group.config_changed or boottime() >= self._next_recheck:
             await self._read_terms(group)
         outgoing = self._contender.outgoing
         while outgoing:
@@ -222,7 +226,9 @@ class LockPermit:
         self._last_warning = settings.warning
 
         unsafe_reason = settings.unsafe_reason
+        self._next_recheck = math.inf
         if unsafe_reason:
+            self._next_recheck = boottime() + _RECHECK_INTERVAL
             unsafe_reason += fenced_hint
             # An unsafe configuration is fatal at startup, unless it includes a quorum device. In that case,
             # it may become safe once corosync has seen more nodes.
