@@ -13,7 +13,8 @@ from harness.config import Config, Device, Node
 from harness.daemon import Daemon
 from tests.cli.command import Line, run_cli, votequorum_ipc
 from tests.conftest import StartDaemon
-from votequorum_ipc.testing import simulated_cluster_in_process
+from votequorum_ipc.blocking import Votequorum
+from votequorum_ipc.testing import DeviceConfig, simulated_cluster_in_process, simulated_cluster_in_thread
 
 TWO = (Node(1), Node(2, address="192.0.2.2"))
 
@@ -142,6 +143,38 @@ def test_changed_node_votes_are_reported() -> None:
     assert changed.returncode == 0, changed.stderr
     assert "node 2 currently has 3 votes; the check uses the configured value (1)" in result.stdout
     assert "Current state\n  Quorate; members 1 2 3.\n" in result.stdout
+
+
+def test_master_wins_of_any_member_is_reported() -> None:
+    with simulated_cluster_in_thread(nodes=2, device=DeviceConfig(votes=1)) as cluster:
+        cluster.qdevice(2, name="disk")
+        with Votequorum.initialize(address=cluster.address(2)) as vq:
+            vq.qdevice_master_wins("disk", True)
+        cluster.settle()
+        result = run_cli("check", "--running", "--no-remedies", "--address", cluster.address(1))
+    assert "has enabled master_wins" in result.stdout
+    assert result.stdout.splitlines()[0].endswith(", and that master_wins is disabled)")
+    assert result.returncode == 0
+
+
+def test_member_without_the_device_is_reported() -> None:
+    with simulated_cluster_in_thread(nodes=3, device=DeviceConfig(votes=1)) as cluster:
+        cluster.qdevice(1)
+        cluster.qdevice(2)
+        result = run_cli("check", "--running", "--no-remedies", "--address", cluster.address(3))
+    assert "the quorum device is running on other members, but not on node3" in result.stdout
+    assert ", and that the quorum device works on every node)" in result.stdout.splitlines()[0]
+
+
+def test_unconfigured_device_is_not_missed() -> None:
+    """Without a `device` section, the check doesn't rely on a device."""
+    with simulated_cluster_in_thread(nodes=3) as cluster:
+        with Votequorum.initialize(address=cluster.address(1)) as vq:
+            vq.qdevice_register("disk")
+        cluster.settle()
+        result = run_cli("check", "--running", "--no-remedies", "--address", cluster.address(1))
+    assert "split brain cannot happen" in result.stdout
+    assert "on every node" not in result.stdout
 
 
 def test_changed_expected_votes_are_reported() -> None:

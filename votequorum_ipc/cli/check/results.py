@@ -36,7 +36,7 @@ from ...node.explain import LEASE_CONFLICT
 from .inputs import Source
 from .options import Options, combine_probabilities, validate_components
 from .progress import ProgressPrinter, show_status
-from .running import describe_status, runtime_changes
+from .running import describe_status, runtime_changes, with_runtime_assumptions
 from .usage import warn
 
 _SEARCH_SHARE: Final = 0.8
@@ -162,6 +162,8 @@ def _check(
     deadline = time.monotonic() + seconds
     report = _search(source, properties, options, seconds * _SEARCH_SHARE)
     show_status("")
+    if source.status is not None:
+        report = with_runtime_assumptions(report, source.status)
     if not find_remedies or report.effort.stopped is Stopped.INTERRUPTED:
         return report
     return with_remedies(

@@ -15,6 +15,9 @@ from dataclasses import replace
 from typing import Final
 
 from ..._util.printing import pluralize
+from ...check import Reachability, Report
+from ...check.properties import SPLIT_BRAIN
+from ...check.report import ONE_FAILURE
 from ...cluster import ClusterConfig, ConfigurationError, effective_rules
 from ...cluster.corosync_conf import CorosyncConf, running_conf
 from ...cluster.options import KEYS_AT_START, TIE_BREAKER_NODE
@@ -22,7 +25,7 @@ from ...cmap import Cmap
 from ...errors import CsError, error_from_code
 from ...ipc import sibling
 from ...node._formatting.json_values import known_quorate
-from ...node.explain import unread
+from ...node.explain import configuration_warnings, unread
 from ...node.overview import read_once
 from ...types import FEATURES, ClusterStatus, InfoFlags, TieBreaker, Value
 
@@ -108,7 +111,14 @@ def _with_startup_options(conf: CorosyncConf, keys: Mapping[str, Value], flags: 
 
 
 def runtime_changes(config: ClusterConfig, status: ClusterStatus) -> Iterator[str]:
-    """Yield a warning wherever the current votes or expected votes differ from the configured values."""
+    """Yield a warning for each change at run time that the configuration doesn't show."""
+    if missing := _missing_device(config, status):
+        yield f"{missing}; the check assumes that the device works on every node"
+    if _has_master_wins(status):
+        yield (
+            "the quorum device has enabled master_wins, which the check ignores; two partitions can be "
+            "quorate if the device votes for one, and the other has enough votes without it"
+        )
     configured_votes = {node.nodeid: node.votes for node in config.nodes}
     for member in status.members:
         if member.info is not None and member.info.node_votes != configured_votes.get(member.node_id):
@@ -134,6 +144,32 @@ def runtime_changes(config: ClusterConfig, status: ClusterStatus) -> Iterator[st
             f"({configured}). Possible causes include setexpected, allow_downscale, and a different "
             "corosync.conf on another node; compare the nodes' files with 'check --together'"
         )
+
+
+def with_runtime_assumptions(report: Report, status: ClusterStatus) -> Report:
+    """Qualify any good news in the report's summary that the device's current state puts in doubt."""
+    assumptions = []
+    if report.assumption:
+        assumptions.append(report.assumption)
+    if report.verdicts_on(ONE_FAILURE, Reachability.CANNOT_HAPPEN) and _missing_device(report.config, status):
+        assumptions.append("the quorum device works on every node")
+    if report.verdicts_on(SPLIT_BRAIN.name, Reachability.CANNOT_HAPPEN) and _has_master_wins(status):
+        assumptions.append("master_wins is disabled")
+    return replace(report, assumption=", and that ".join(assumptions))
+
+
+def _missing_device(config: ClusterConfig, status: ClusterStatus) -> str:
+    """If the configured device only works on some members, return a message that names the others."""
+    if config.device is None:
+        return ""
+    return configuration_warnings(status)["device_not_everywhere"]
+
+
+def _has_master_wins(status: ClusterStatus) -> bool:
+    return any(
+        member.info is not None and InfoFlags.QDEVICE_MASTER_WINS in member.info.flags
+        for member in status.members
+    )
 
 
 def describe_status(status: ClusterStatus) -> list[str]:
