@@ -46,7 +46,7 @@ from votequorum_ipc import (
 from votequorum_ipc._util.exception_groups import collapse_exception_group
 from votequorum_ipc.cluster import DeviceConfig
 from votequorum_ipc.node import services
-from votequorum_ipc.qdevice import Ballot, QuorumDevice, Timeouts, View, Vote, run_qdevice
+from votequorum_ipc.qdevice import Ballot, Lease, QuorumDevice, Timeouts, View, Vote, run_qdevice
 from votequorum_ipc.qdevice.run import CHANGED, LATE, SAID_YES
 from votequorum_ipc.qdevice.settings import Settings
 from votequorum_ipc.retry import Backoff
@@ -220,6 +220,25 @@ async def test_callback_error_withdraws_vote(
     ]
     broken.clear()
     await running.until(True)
+
+
+@pytest.mark.parametrize(
+    ("silence", "interval", "warns"), [(1, 2, True), (2, 2, True), (3, 2, False), (10, 60, False)]
+)
+async def test_short_silence_warns(
+    autojump_clock,
+    pair: SimulatedCluster,
+    running: DeviceRunner,
+    caplog: pytest.LogCaptureFixture,
+    silence: float,
+    interval: float,
+    warns: bool,
+) -> None:
+    """An interval of 60 s is capped at a third of the device's timeout."""
+    store = mock.Mock(read=mock.AsyncMock(return_value=None), write=mock.AsyncMock())
+    await running.start(pair, Lease(store, silence=silence), interval=interval)
+    await running.until(False, "acquiring the lease")
+    assert ("healthy nodes can take the lease from each other" in caplog.text) is warns
 
 
 async def test_slow_callback_is_cancelled(

@@ -117,7 +117,10 @@ class Lease:
     Args:
         store: A directory that all nodes share, or a `LeaseStore`. No other cluster may use it. The directory
             must not be the mount point of the shared file system; see `LeaseDirectory`.
-        silence: If the lease isn't renewed for this many seconds, another node takes it over.
+        silence: If the lease isn't renewed for this many seconds, another node takes it over. Use at least
+            twice the device's polling interval. Whenever a renewal comes too late, a healthy holder can lose
+            the lease, and the device then doesn't vote for `vote_life` seconds. `run_qdevice` logs a warning
+            if `silence` is no longer than the interval.
     """
 
     def __init__(self, store: LeaseStore | str | os.PathLike[str], *, silence: float = 10.0) -> None:

@@ -158,6 +158,7 @@ class _VotingLoop:
                     if task_status is not None and not has_registered:
                         task_status.started(device)
                     has_registered = True
+                    self._warn_about_short_silence()
                     backoff.reset()
                     while True:
                         view = await device.next_view(self._interval)
@@ -177,6 +178,18 @@ class _VotingLoop:
                 self._report(Ballot(None, f"corosync cannot be reached: {error}"))
                 backoff.failed(error)
             await backoff.wait()
+
+    def _warn_about_short_silence(self) -> None:
+        interval = self._device._schedule.capped(self._interval)
+        if isinstance(self._vote, Lease) and self._vote._silence <= interval:
+            _log.warning(
+                "quorum device %s: healthy nodes can take the lease from each other and lose the vote, "
+                "because it is renewed every %.3g s, but expires after %.3g s; "
+                "set the interval to at most half of the Lease's silence",
+                printable(self._device.name),
+                interval,
+                self._vote._silence,
+            )
 
     async def _run_round(self, view: View) -> Ballot:
         """Call the vote callback, and cast the vote that it returns.

@@ -103,7 +103,11 @@ class Schedule:
 
     def due(self, interval: float) -> float:
         """Return the time at which the next round is due. After a ring change, this is in the past."""
-        return self._round_started_at + min(interval, self.timeouts.timeout / MIN_POLLS_PER_TIMEOUT)
+        return self._round_started_at + self.capped(interval)
+
+    def capped(self, interval: float) -> float:
+        """Return the time between two rounds, given the interval that the program has asked for."""
+        return min(interval, self.timeouts.timeout / MIN_POLLS_PER_TIMEOUT)
 
     def make_due(self) -> None:
         """Make the next round due immediately."""
