@@ -19,6 +19,7 @@ from typing import Any
 import pytest
 import trio
 
+from harness.cluster import Cluster
 from harness.config import Config
 from harness.host import ROOT, Host
 from harness.waiting import DEADLINE, eventually, eventually_async
@@ -372,6 +373,21 @@ def test_example_hook_accepts_any_spelling(host: Host, address: str) -> None:
         host.run(["env", *variables, str(EXAMPLES / "floating-address"), address, "lo"], check=True)
         shown = host.run(["ip", "address", "show", "dev", "lo"], check=True).stdout
         assert shown.count("scope global") == expected
+
+
+@pytest.mark.extended
+def test_example_hook_survives_ipv6_overlap(cluster3: Cluster) -> None:
+    """The address must be usable although the previous node still has it."""
+    address = ["2001:db8::10/64", "dev", "eth0"]
+    new, previous = cluster3[1], cluster3[2]
+    previous.run(["ip", "address", "add", *address, "nodad"], check=True)
+    try:
+        variables = ["QUORUM_STATE=quorate", "QUORUM_MEMBERS=1 2", "QUORUM_NODE_ID=1"]
+        new.run(["env", *variables, str(EXAMPLES / "floating-address"), address[0], "eth0"], check=True)
+        assert address[0] in new.run(["ip", "address", "show", "-tentative"], check=True).stdout
+    finally:
+        for node in (new, previous):
+            node.run(["ip", "address", "del", *address])
 
 
 @pytest.fixture
