@@ -66,6 +66,22 @@ def test_device_polls_after_new_ring(start_cluster):
         assert [node.status().quorate for node in cluster] == [True, False]
 
 
+@pytest.mark.parametrize("old_vote", [True, False])
+def test_getinfo_counts_old_vote_until_poll(start_cluster, old_vote):
+    """The device never polls for the new ring, and no timer expires during the test."""
+    device = Device(votes=1, timeout=HOUR_IN_MS, sync_timeout=HOUR_IN_MS)
+    cluster = start_cluster(Config(nodes=(Node(1), Node(2)), device=device))
+    with cluster[2].namespace(), Votequorum.initialize() as vq:
+        vq.trackstart()
+        ring_id = vq.next_event(timeout=DEADLINE).ring_id
+        vq.qdevice_register("disk")
+        vq.qdevice_poll("disk", old_vote, ring_id)
+        eventually(lambda: vq.getinfo().total_votes == 2 + old_vote)
+        assert vq.getinfo().quorate
+        cluster.isolate(2)
+        eventually(lambda: vq.getinfo().total_votes == 1 + old_vote and vq.getinfo().quorate is old_vote)
+
+
 def test_device_corrects_old_vote(start_cluster):
     """The test changes the vote while the token is lost, as a decision that uses the network would."""
     program = PROGRAM.replace("POLL_INTERVAL = 2", "POLL_INTERVAL = 1800")

@@ -109,7 +109,7 @@ class Lease:
     After a membership change, corosync can count an old vote, at worst indefinitely; see "What a lease
     guarantees" in docs/operations/lease.md.
 
-    While a membership change is in progress, `getinfo` still reports the previous vote
+    While a membership change is in progress, `getinfo` can still report the previous vote
     and quorum, so two partitions can appear quorate. A flapping link can prolong the change indefinitely.
     Applications should therefore use `watch_quorum`, which reports `UNKNOWN` during a change, and stop their
     work if the state stays `UNKNOWN` for too long.
