@@ -61,7 +61,7 @@ def require_python_in_user_namespace() -> None:
     if subprocess.run(command, capture_output=True, check=False).returncode:
         import pytest
 
-        pytest.skip("user namespaces are not available, or the checkout is unreadable in a user namespace")
+        pytest.skip("this needs user namespaces, and a checkout that is readable inside them")
 
 
 def write_summary(reporter) -> None:

@@ -36,7 +36,7 @@ def header(service: str) -> str:
     try:
         text = (HEADERS / f"{service}.h").read_text()
     except FileNotFoundError:
-        pytest.skip(f"the header corosync/{service}.h is not installed")
+        pytest.skip(f"corosync/{service}.h is not installed; run `make test` as root on Debian")
     return re.sub(r"/\*.*?\*/", "", text, flags=re.DOTALL)
 
 
