@@ -304,14 +304,37 @@ with _open_watchdog(stop_within=1) as set_deadline:
 """
 
 
-def test_watchdog_ends_pid_1() -> None:
-    """The kernel would discard a SIGKILL from the process's own timer."""
+RESUMES_AFTER_BOTH_TIMERS = """
+import signal, time
+from votequorum_ipc.running.coroutine import _open_watchdog
+
+with _open_watchdog(stop_within=1) as set_deadline:
+    signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+    set_deadline(0)
+    while len(signal.sigpending()) < 2:
+        time.sleep(0.01)
+    signal.pthread_sigmask(signal.SIG_SETMASK, ())
+"""
+
+
+def run_as_pid_1(program: str) -> subprocess.CompletedProcess[str]:
     container = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child"]
     if subprocess.run([*container, "true"], capture_output=True, check=False).returncode:
-        skip_unavailable("user and pid namespaces are not available")
+        skip_unavailable("user and pid namespaces are not available; enable them, or run the tests as root")
     require_python_in_user_namespace()
-    argv = [*container, sys.executable, "-c", HANGS_WITH_BLOCKED_SIGNALS]
-    assert subprocess.run(argv, env=ENVIRONMENT, timeout=DEADLINE, check=False).returncode == 63
+    argv = [*container, sys.executable, "-c", program]
+    return subprocess.run(argv, env=ENVIRONMENT, timeout=DEADLINE, capture_output=True, text=True)
+
+
+def test_watchdog_ends_pid_1() -> None:
+    """The kernel would discard a SIGKILL from the process's own timer."""
+    assert run_as_pid_1(HANGS_WITH_BLOCKED_SIGNALS).returncode == 63
+
+
+def test_overdue_pid_1_skips_traceback() -> None:
+    """After SIGCONT, both signals are pending. A traceback could block on stderr while other threads work."""
+    done = run_as_pid_1(RESUMES_AFTER_BOTH_TIMERS)
+    assert (done.returncode, done.stderr) == (63, "")
 
 
 def test_process_is_killed_if_task_ignores_cancellation(

@@ -31,7 +31,7 @@ _PR_SET_PDEATHSIG: Final = 1
 _PR_SET_CHILD_SUBREAPER: Final = 36
 
 _EXIT_SIGNAL: Final = signal.SIGRTMAX - 1
-"""Takes the place of SIGKILL for pid 1. The watchdog uses SIGRTMAX itself for its traceback."""
+"""Takes the place of SIGKILL for pid 1."""
 
 _SIGEVENT: Final = struct.Struct("Pii48x")
 """`struct sigevent`: sigev_value, sigev_signo, sigev_notify and padding."""

@@ -30,7 +30,6 @@ ArgsT = TypeVarTuple("ArgsT")
 STOP_WITHIN: Final = 10.0
 """The default time that a command or function is given to stop, in seconds."""
 
-_TRACEBACK_SIGNAL: Final = signal.SIGRTMAX
 _TRACEBACK_LEAD_TIME: Final = 0.1
 """The traceback is printed this many seconds before the process is killed."""
 
@@ -81,8 +80,8 @@ async def run_while_quorate(
     If a limit expires during that time, the process is killed without a traceback.
 
     pid 1, such as the main process of a container, can't send itself SIGKILL. It gets signal 63 instead, and
-    exits with that status, so it must not handle, block or wait for that signal during the call. If it is
-    stopped when a limit expires, it exits as soon as it continues.
+    exits with that status. Signal 62 prints its traceback. It must not handle, block or wait for these
+    signals during the call. If it is stopped when a limit expires, it exits as soon as it continues.
 
     Child processes started by `work` are not killed. Use `votequorum-ipc run` if you need that.
 
@@ -151,11 +150,13 @@ def _open_watchdog(stop_within: float, *, forgive_stalls: bool = False) -> Itera
     The watchdog kills this process `stop_within` seconds after the most recently set deadline. With
     `forgive_stalls`, a deadline that has already passed counts from the time at which it is set.
     """
+    fatal_signal = prepare_fatal_signal()
+    traceback_signal = _traceback_signal(fatal_signal)
     # The handler is never unregistered, because a concurrent call may still need it.
-    faulthandler.register(_TRACEBACK_SIGNAL, file=_STDERR_FD)
+    faulthandler.register(traceback_signal, file=_STDERR_FD)
     with (
-        contextlib.closing(_create_timer(_TRACEBACK_SIGNAL)) as traceback_timer,
-        contextlib.closing(_create_timer(prepare_fatal_signal())) as kill_timer,
+        contextlib.closing(_create_timer(traceback_signal)) as traceback_timer,
+        contextlib.closing(_create_timer(fatal_signal)) as kill_timer,
     ):
 
         def set_deadline(deadline: float) -> None:
@@ -165,6 +166,14 @@ def _open_watchdog(stop_within: float, *, forgive_stalls: bool = False) -> Itera
             kill_timer.set(deadline + stop_within)
 
         yield set_deadline
+
+
+def _traceback_signal(fatal_signal: int) -> int:
+    if fatal_signal == signal.SIGKILL:
+        return signal.SIGRTMAX
+    # If both signals are pending, as after SIGCONT, the handler of the higher one runs first. That must not
+    # be the traceback, which can block on stderr while the other threads keep working.
+    return fatal_signal - 1
 
 
 def _create_timer(signum: int) -> KillTimer:
