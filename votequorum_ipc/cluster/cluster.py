@@ -256,19 +256,19 @@ class Cluster:
         Raises:
             ValueError: If a node is listed twice.
         """
+        return self._set_network(groups, unreachable=())
+
+    def _set_network(
+        self, groups: Collection[Collection[int]], unreachable: Collection[frozenset[int]]
+    ) -> Outputs:
+        """Like `partition`, but the `unreachable` pairs of nodes also have no working link."""
         self.check_groups(*groups)
+        self._unreachable = unreachable
         self._segment = dict.fromkeys(self.config.nodeids, len(groups))
         for number, group in enumerate(groups):
             self._segment.update(dict.fromkeys(group, number))
         self._update_rings()
         return self._take_outputs()
-
-    def _set_network(
-        self, groups: Iterable[Collection[int]], unreachable: Collection[frozenset[int]]
-    ) -> Outputs:
-        """Like `partition`, but also replace the pairs of nodes that have no working link."""
-        self._unreachable = unreachable
-        return self.partition(*groups)
 
     def check_groups(self, *groups: Collection[int]) -> None:
         """Raise `ValueError` if `groups` are not valid arguments for the `partition` method."""
