@@ -21,6 +21,7 @@ from .command import run_cli, start
         "a 'x' | b 'y'",
         "a; b",
         "a\nb",
+        "a \\\nb",
         "a & b",
         "a >/dev/null",
         "a < file",

@@ -14,7 +14,7 @@ from click.core import ParameterSource
 
 from .output import LossyOutput
 
-_QUOTED: Final = re.compile(r"""\\.|'[^']*'|"(?:\\.|[^"\\])*\"""", re.DOTALL)
+_QUOTED: Final = re.compile(r"""\\[^\n]|'[^']*'|"(?:\\.|[^"\\])*\"""", re.DOTALL)
 
 _SHELL_SYNTAX: Final = re.compile(r"&&|&(?!\S)|\|\|?|[;\n<>`]|\$\(|\$\{?\w+\}?")
 """Operators and expansions. A single & inside a word is more likely part of a URL."""
