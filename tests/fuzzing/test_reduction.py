@@ -6,7 +6,7 @@ from unittest import mock
 import pytest
 
 from votequorum_ipc.fuzzing._check_server import reduction
-from votequorum_ipc.fuzzing._check_server.reduction import fewer_steps, reduce_attack
+from votequorum_ipc.fuzzing._check_server.reduction import reduce_attack, remove_steps
 from votequorum_ipc.fuzzing._shrinking.time_limits import Run
 from votequorum_ipc.strategies.steps import Connect
 
@@ -21,29 +21,29 @@ def reduced(steps, run_server, failure):
 
 
 def test_first_and_needed_steps_stay():
-    assert fewer_steps("abcxdefxgh", lambda steps: steps.count("x") == 2) == tuple("axx")
+    assert remove_steps("abcxdefxgh", lambda steps: steps.count("x") == 2) == tuple("axx")
 
 
 def test_long_burst_needs_few_runs():
     fails = mock.Mock(side_effect=lambda steps: "x" in steps)
-    assert fewer_steps("a" * 1000 + "x", fails) == tuple("ax")
+    assert remove_steps("a" * 1000 + "x", fails) == tuple("ax")
     assert fails.call_count < 30
 
 
 def test_connect_to_same_service_is_removed():
     first, second = Connect(0, "cmap"), Connect(1, "cmap")
-    assert fewer_steps([first, second, "x"], lambda steps: "x" in steps) == (first, "x")
+    assert remove_steps([first, second, "x"], lambda steps: "x" in steps) == (first, "x")
 
 
 def test_connect_to_other_service_stays():
     """Without it, the request would reach the first service."""
     first, second = Connect(0, "cfg"), Connect(0, "cmap")
-    assert fewer_steps([first, "a", second, "x"], lambda steps: "x" in steps) == (first, second, "x")
+    assert remove_steps([first, "a", second, "x"], lambda steps: "x" in steps) == (first, second, "x")
 
 
 def test_time_limit_ends_reduction(monkeypatch):
     monkeypatch.setattr(reduction, "REDUCTION_LIMIT", -1)
-    assert fewer_steps("abx", lambda steps: "x" in steps) == tuple("abx")
+    assert remove_steps("abx", lambda steps: "x" in steps) == tuple("abx")
 
 
 @pytest.mark.parametrize("other_result", [None, HANG], ids=["pass", "hang"])

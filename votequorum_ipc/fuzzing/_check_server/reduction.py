@@ -11,6 +11,7 @@ from typing import Final
 
 from ...strategies.steps import Connect, Step
 from .._programs.server_failure import Failure
+from .._shrinking.simplify import fewer_steps
 from .._shrinking.time_limits import SHORT_GRACE, Run
 from .against_hostile_client import ServerCheck
 
@@ -37,32 +38,31 @@ def reduce_attack(check: ServerCheck, steps: Sequence[Step], failure: Failure, r
         return other is not None and other.kind == failure.kind
 
     short_timeout = min(run.timeout, _HANG_TIMEOUT if run.timed_out else _CRASH_TIMEOUT)
-    fewer = fewer_steps(steps, lambda candidate: fails(candidate, short_timeout))
+    fewer = remove_steps(steps, lambda candidate: fails(candidate, short_timeout))
     # With the short timeout, a slow server looks like one that hangs or leaks.
     if run.timed_out and len(fewer) < len(steps) and not fails(fewer, run.timeout):
         return tuple(steps)
     return fewer
 
 
-def fewer_steps(steps: Sequence[Step], fails: Callable[[tuple[Step, ...]], bool]) -> tuple[Step, ...]:
-    """Remove ever shorter runs of steps, as long as the attack still fails. The first step always stays."""
+def remove_steps(steps: Sequence[Step], fails: Callable[[tuple[Step, ...]], bool]) -> tuple[Step, ...]:
+    """Remove steps for a limited time. We change no values, which may be from the user's own strategy."""
     deadline = time.monotonic() + REDUCTION_LIMIT
+    connects = _connects(steps)
     # Without its `Connect`, a request could reach another service, where its id may mean a shutdown.
-    keeps_connects = len({step.service for step in steps if isinstance(step, Connect)}) > 1
-    best = tuple(steps)
-    length = len(best) // 2
-    while length:
-        start = 1
-        while start < len(best):
-            if time.monotonic() > deadline:
-                return best
-            removed = best[start : start + length]
-            kept = tuple(step for step in removed if keeps_connects and isinstance(step, Connect))
-            candidate = best[:start] + kept + best[start + length :]
-            if len(candidate) < len(best) and fails(candidate):
-                best = candidate
-                start += len(kept)
-            else:
-                start += length
-        length //= 2
-    return best
+    keeps_connects = len({step.service for step in connects}) > 1
+    results: dict[str, bool] = {}
+
+    def is_allowed_and_fails(candidate: tuple[Step, ...]) -> bool:
+        if time.monotonic() > deadline or (keeps_connects and _connects(candidate) != connects):
+            return False
+        key = repr(candidate)
+        if key not in results:
+            results[key] = fails(candidate)
+        return results[key]
+
+    return fewer_steps(tuple(steps), is_allowed_and_fails)
+
+
+def _connects(steps: Sequence[Step]) -> list[Connect]:
+    return [step for step in steps if isinstance(step, Connect)]

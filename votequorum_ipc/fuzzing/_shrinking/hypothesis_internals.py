@@ -1,8 +1,8 @@
 """The internals of hypothesis that the checks use, all of them optional.
 
 hypothesis has no public way to tell whether a test case is the one that it will report, to see that a test's
-own assertion has failed, to limit the time for shrinking, or to extend a deadline. If a release lacks one of
-these internals, the checks still find and report failures, but shrinking can take as long as hypothesis
+own assertion has failed, to replace or limit the shrinking, or to extend a deadline. If a release lacks one
+of these internals, the checks still find and report failures, but shrinking can take as long as hypothesis
 allows, and waiting for another test counts toward a deadline.
 """
 
@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import contextlib
 import inspect
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -17,6 +18,56 @@ from hypothesis import currently_in_test_context
 
 _CHANGED_INTERNALS: Final = (ImportError, AttributeError, TypeError)
 """The errors that mean that an internal is missing, or has another signature."""
+
+
+@dataclass(frozen=True)
+class FailedCase:
+    """A failure that hypothesis is about to shrink. Older releases call its choices a buffer."""
+
+    runner: Any
+    result: Any
+    is_same_failure: Callable[[Any], bool]
+
+    @property
+    def choice_count(self) -> int:
+        return _choice_count(self.result)
+
+    def fails_again(self) -> bool:
+        """Run the test with the same choices. hypothesis doesn't record the outcome, so it may differ."""
+        try:
+            from hypothesis.errors import StopTest
+            from hypothesis.internal.conjecture.data import ConjectureData
+
+            data_type: Any = ConjectureData
+            if hasattr(self.result, "buffer"):
+                data = data_type.for_buffer(self.result.buffer)
+            else:
+                data = data_type.for_choices(self.result.choices)
+            with contextlib.suppress(StopTest):
+                self.runner._test_function(data)
+            data.freeze()
+            return self.is_same_failure(data)
+        except _CHANGED_INTERNALS:
+            return False
+
+    def store_as_unshrunk(self) -> bool:
+        """Make the test's next invocation shrink this failure again. Return False if that is impossible."""
+        try:
+            if hasattr(self.result, "buffer"):
+                self.runner.downgrade_buffer(self.result.buffer)
+            else:
+                self.runner.downgrade_choices(self.result.choices)
+        except _CHANGED_INTERNALS:
+            return False
+        return True
+
+
+def _choice_count(data: Any) -> int:
+    """Return the number of choices in a case, or of bytes in an older release. Return -1 if we can't tell."""
+    try:
+        return len(data.buffer if hasattr(data, "buffer") else data.choices)
+    except _CHANGED_INTERNALS:
+        return -1
 
 
 @dataclass(frozen=True)
@@ -33,6 +84,24 @@ class EngineCase:
     @property
     def has_failed(self) -> bool:
         return getattr(self.data, "interesting_origin", None) is not None
+
+    @property
+    def choice_count(self) -> int:
+        """The number of choices so far."""
+        return _choice_count(self.data)
+
+    def replace_shrinker(self, shrink: Callable[[FailedCase], bool]) -> None:
+        """Offer this test's failures to `shrink`. If it returns False, hypothesis shrinks them as usual."""
+
+        def shrink_instead(*arguments: Any, **options: Any) -> Any:
+            match arguments:
+                # Without a predicate, hypothesis is optimizing a `target`.
+                case (result, predicate) if shrink(FailedCase(self.runner, result, predicate)):
+                    return result
+            return type(self.runner).shrink(self.runner, *arguments, **options)
+
+        with contextlib.suppress(*_CHANGED_INTERNALS):
+            self.runner.shrink = shrink_instead
 
     def stop_shrinking(self) -> None:
         """Make hypothesis report its smallest failure when this case has finished.

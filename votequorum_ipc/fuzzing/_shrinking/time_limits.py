@@ -25,7 +25,8 @@ from typing import Any, Final, TypeVar
 from hypothesis import reject
 
 from .._programs.memory import Memory
-from .hypothesis_internals import EngineCase, current_case, extend_case_deadline, format_case
+from .hypothesis_internals import EngineCase, FailedCase, current_case, extend_case_deadline, format_case
+from .shrinker import Shrinker
 
 T = TypeVar("T")
 
@@ -36,7 +37,7 @@ SLOW_SHRINK_LIMIT: Final = 20.0
 """The limit for a hang or a leak. It is lower, because the final run takes another full timeout."""
 
 EARLY_LIMIT: Final = 8.0
-"""Seconds without progress after which we stop shrinking a case that is already short."""
+"""Seconds without progress after which we stop hypothesis's shrinker, if the case is already short."""
 
 SHORT_GRACE: Final = 0.1
 """The grace period while shrinking, in seconds."""
@@ -123,6 +124,9 @@ class Search:
         self._grace: dict[_Key, float] = {}
         self._in_time: set[_Key] = set()
         self._timed_out: dict[_Key, _Outcome] = {}
+        self._stops_early = True
+        self._shrinker = Shrinker(test_case.runner, self._is_overdue)
+        test_case.replace_shrinker(self._shrink)
 
     def advance(self, test_case: EngineCase) -> None:
         """Make `test_case` the current one."""
@@ -152,8 +156,16 @@ class Search:
         self._deadline += seconds
         self._early_deadline += seconds
 
+    def _shrink(self, failure: FailedCase) -> bool:
+        # Our own shrinker runs out of attempts soon, and its progress need not make the case shorter.
+        self._stops_early = False
+        is_shrunk = self._shrinker.shrink(failure)
+        self._stops_early = not is_shrunk
+        return is_shrunk
+
     def _is_overdue(self) -> bool:
-        return time.monotonic() > min(self._deadline, self._early_deadline)
+        now = time.monotonic()
+        return now > self._deadline or (self._stops_early and now > self._early_deadline)
 
     def run(self, command: str, case: object, timeout: float, check: Callable[[Run], Any]) -> _Outcome:
         """Run a check for the current test case."""

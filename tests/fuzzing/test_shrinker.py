@@ -1,0 +1,313 @@
+"""Test how a hypothesis test shrinks its attack or script. A function stands in for the program."""
+
+import itertools
+import math
+import os
+import re
+import sys
+import types
+
+import construct as c
+import pytest
+from hypothesis import assume, example, given, seed, settings
+from hypothesis import strategies as st
+from hypothesis.database import InMemoryExampleDatabase
+from hypothesis.internal.conjecture.engine import ConjectureRunner
+
+from tests.fuzzing.support import CONNECT, GETINFO
+from votequorum_ipc import wire
+from votequorum_ipc.fuzzing import ProgramFailed, check_server
+from votequorum_ipc.fuzzing._check_server.against_hostile_client import ServerCheck
+from votequorum_ipc.fuzzing._programs.server_failure import Failure
+from votequorum_ipc.fuzzing._shrinking import hypothesis_internals, shrinker, time_limits
+from votequorum_ipc.strategies import attacks, cases, fuzz_settings, register_strategy, server_scripts
+from votequorum_ipc.strategies.cases import Connect, Fault, Frame, Send, ServerScript
+from votequorum_ipc.strategies.printing import Encoded
+from votequorum_ipc.strategies.substitution import substitutable, substitute
+
+REQUESTS = [layout for layout in wire.SERVICES["votequorum"] if layout.kind is wire.Kind.REQUEST]
+OTHER_REQUESTS = set(REQUESTS) - {wire.votequorum.GETINFO, wire.votequorum.SETEXPECTED}
+ATTACKS = attacks(6, services=["votequorum"], damage=False, exclude=OTHER_REQUESTS)
+REPEATS = substitutable([st.integers(0, 9).flatmap(lambda count: st.just((CONNECT, *[GETINFO] * count)))])
+"""Attacks that hypothesis can shrink quickly too."""
+TRIGGER = Send(
+    0, wire.votequorum.SETEXPECTED.encode(expected_votes=1001), about="votequorum setexpected request"
+)
+quick = settings(fuzz_settings, database=None)
+
+
+def is_bad(step):
+    """Only a well-formed request counts, so that every seed leads to the same counterexample."""
+    message = getattr(getattr(step, "data", None), "message", None)
+    return step == TRIGGER or (isinstance(message, Frame) and message.fields.get("expected_votes", 0) > 1000)
+
+
+@pytest.fixture(autouse=True)
+def runs(monkeypatch):
+    """Replace the server with one that crashes if the expected votes exceed 1000. Collect its attacks."""
+    runs = []
+
+    def run(server, steps, run):
+        runs.append(steps)
+        return Failure("crashed", "crash", "") if any(map(is_bad, steps)) else None
+
+    monkeypatch.setattr(ServerCheck, "run", run)
+    monkeypatch.setattr(time_limits, "SHRINK_LIMIT", math.inf)
+    monkeypatch.setattr(time_limits, "EARLY_LIMIT", math.inf)
+    return runs
+
+
+@pytest.fixture
+def simplified(monkeypatch):
+    """Collect the cases that we simplify in the place of hypothesis."""
+    originals = []
+    simplest = shrinker.simplest
+
+    def recording(case, fails):
+        originals.append(case)
+        return simplest(case, fails)
+
+    monkeypatch.setattr(shrinker, "simplest", recording)
+    return originals
+
+
+def check(steps):
+    check_server(["server"], f"@shrinker-{os.getpid()}", steps)
+
+
+def check_length(steps):
+    """Fail for any attack with a second step, which is quick to find and to shrink."""
+    check((CONNECT, TRIGGER) if len(steps) > 1 else steps)
+
+
+def always(*steps):
+    """Unlike `just`, this makes a choice, so hypothesis has something to shrink."""
+    return substitutable([st.integers().flatmap(lambda _: st.just(steps))])
+
+
+def seeded(strategy, function=check):
+    @seed(1)
+    @quick
+    @given(strategy)
+    def test(case):
+        function(case)
+
+    return test
+
+
+def reported(test, error=ProgramFailed):
+    """Run a test, and evaluate the last argument of its printed counterexample."""
+    with pytest.raises(error) as failure:
+        test()
+    source = re.search(r"case=(.*?),( +#[^\n]*)?\n\)", "\n".join(failure.value.__notes__), re.DOTALL)[1]
+    return eval(source, vars(cases))
+
+
+@pytest.mark.sweep
+@pytest.mark.parametrize("damage", [False, True])
+def test_attack_shrinks_in_few_runs(runs, damage):
+    strategy = attacks(6, services=["votequorum"], damage=damage, exclude=OTHER_REQUESTS)
+    assert reported(seeded(strategy)) == (CONNECT, TRIGGER)
+    first_failure = next(index for index, steps in enumerate(runs) if any(map(is_bad, steps)))
+    assert len(runs) - first_failure < 60
+
+
+@pytest.mark.extended
+def test_script_is_simplified(simplified):
+    def function(script):
+        time_limits.run_case("client", script, 1, lambda run: None)
+        changes = [fault.effect for fault in script.faults if fault.message == "getquorate response"]
+        assert not any(isinstance(each, dict) and each.get("quorate", 0) > 1000 for each in changes)
+
+    scripts = server_scripts(messages=[Frame("quorum", "getquorate response", {"quorate": 1})], damage=False)
+    script = reported(seeded(scripts, function), AssertionError)
+    fault = Fault("quorum", "getquorate response", {"quorate": 1001})
+    assert script == ServerScript(script.transport, healthy=True, faults=(fault,))
+    assert simplified
+
+
+@pytest.mark.extended
+def test_printed_case_fails_as_example():
+    test = example(reported(seeded(ATTACKS)))(seeded(st.just(())))
+    with pytest.raises(ProgramFailed):
+        test()
+
+
+def test_own_assertion_is_shrunk(simplified):
+    def function(steps):
+        check((CONNECT,))
+        assert len(steps) < 3
+
+    assert len(reported(seeded(REPEATS, function), AssertionError)) == 3
+    assert simplified
+
+
+def test_every_attempt_runs_the_setup(runs):
+    prepared = []
+
+    def function(steps):
+        prepared.append(steps)
+        check_length(steps)
+
+    reported(seeded(REPEATS, function))
+    assert len(prepared) == len(runs)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("is_filter", [False, True])
+def test_stored_failure_respects_assumptions(simplified, is_filter):
+    @settings(fuzz_settings, database=InMemoryExampleDatabase(), derandomize=False)  # `seed` turns it off.
+    @seed(1)
+    @given(ATTACKS.filter(lambda steps: len(steps) > 3) if is_filter else ATTACKS)
+    def test(case):
+        assume(len(case) > 3)
+        check(case)
+
+    first = reported(test)
+    assert len(first) == 4
+    assert reported(test) == first
+    assert simplified
+
+
+@pytest.mark.extended
+def test_any_service_is_simplified(simplified):
+    """The choice of the service is ours too."""
+    strategy = attacks(3, services=["quorum", "cfg"], damage=False)
+    assert len(reported(seeded(strategy, check_length))) == 2
+    assert simplified
+
+
+@pytest.mark.extended
+def test_registered_strategy_is_respected(simplified):
+    divisor = c.FormatField("=", "L")
+    register_strategy(divisor, st.integers(5, 99))
+    service = wire.ServiceMessages("calculator")
+    service.request("divide", 1, "divisor" / divisor)
+    divisors = []
+
+    def function(steps):
+        check((CONNECT,))
+        messages = [getattr(step.data, "message", None) for step in steps if isinstance(step, Send)]
+        values = [message.fields["divisor"] for message in messages if isinstance(message, Frame)]
+        divisors.extend(values)
+        assert not values
+
+    with pytest.raises(AssertionError):
+        seeded(attacks(3, services=[service], damage=False), function)()
+    assert simplified
+    assert min(divisors) >= 5
+
+
+def test_excluded_request_is_not_substituted():
+    """Without its own `Connect`, a request can reach a service where its id means a shutdown."""
+    steps = (Connect(0, "cfg"), Send(0, wire.cfg.TRYSHUTDOWN.encode(flags=0)))
+
+    @settings(quick, max_examples=1)
+    @given(ATTACKS)
+    def test(case):
+        assert case == steps[:1]
+
+    token = substitute.set(lambda generate, earlier_choices: steps)
+    try:
+        test()
+    finally:
+        substitute.reset(token)
+
+
+def test_substitute_ends_with_its_test():
+    first, second = [], []
+    for seen in (first, second):
+        reported(seeded(REPEATS, lambda steps, seen=seen: (seen.append(steps), check_length(steps))))
+    assert first == second
+
+
+def test_second_argument_is_shrunk():
+    @seed(1)
+    @quick
+    @given(REPEATS, st.integers())
+    def test(steps, case):
+        check((CONNECT, TRIGGER) if case > 10 else (CONNECT,))
+
+    assert reported(test) == 11
+
+
+def test_own_part_of_argument_is_shrunk():
+    def function(case):
+        number, _ = case
+        check((CONNECT, TRIGGER) if number > 10 else (CONNECT,))
+
+    number, _ = reported(seeded(st.tuples(st.integers(), REPEATS), function))
+    assert number == 11
+
+
+def test_attempts_end_at_the_deadline(monkeypatch):
+    def function(steps):
+        if len(steps) == 5:
+            monkeypatch.setattr(time_limits, "time", types.SimpleNamespace(monotonic=lambda: math.inf))
+        check_length(steps)
+
+    monkeypatch.setattr(time_limits, "SHRINK_LIMIT", 10**9)
+    assert len(reported(seeded(always(CONNECT, *[GETINFO] * 8), function))) == 5
+
+
+def test_simplifying_has_no_early_stop(monkeypatch):
+    """The attack's length stays the same while its value shrinks."""
+    monkeypatch.setattr(time_limits, "time", types.SimpleNamespace(monotonic=itertools.count().__next__))
+    monkeypatch.setattr(time_limits, "EARLY_LIMIT", 10)
+    large = Send(0, Encoded.of(Frame("votequorum", "setexpected request", {"expected_votes": 10**9})))
+    assert reported(seeded(always(CONNECT, large))) == (CONNECT, TRIGGER)
+
+
+class Without:
+    """One of hypothesis's objects, as the checks would see it if it lacked some attributes."""
+
+    def __init__(self, original, names):
+        self._original = original
+        self._names = names
+
+    def __getattr__(self, name):
+        if name in self._names:
+            raise AttributeError(name)
+        return getattr(self._original, name)
+
+
+@pytest.mark.parametrize(
+    "names", [["_test_function"], ["downgrade_choices", "downgrade_buffer"], ["choices", "buffer"]], ids=min
+)
+def test_shrinks_without_attribute(monkeypatch, simplified, names):
+    failed_case = hypothesis_internals.FailedCase
+
+    def lacking(runner, result, predicate):
+        return failed_case(Without(runner, names), Without(result, names), predicate)
+
+    monkeypatch.setattr(hypothesis_internals, "FailedCase", lacking)
+    assert len(reported(seeded(REPEATS, check_length))) == 2
+    assert not simplified
+
+
+@pytest.mark.parametrize(
+    ("module", "replacement"),
+    [
+        ("errors", {}),
+        ("internal.conjecture.data", {}),
+        ("internal.conjecture.data", {"ConjectureData": object}),
+    ],
+    ids=["StopTest", "ConjectureData", "constructor"],
+)
+def test_shrinks_without_class(monkeypatch, simplified, module, replacement):
+    """hypothesis keeps the references that it has imported."""
+    test = seeded(REPEATS, check_length)
+    original = sys.modules[f"hypothesis.{module}"]
+    kept = {
+        name: value for name, value in vars(original).items() if name not in ("StopTest", "ConjectureData")
+    }
+    monkeypatch.setitem(sys.modules, original.__name__, types.SimpleNamespace(**kept, **replacement))
+    assert len(reported(test)) == 2
+    assert not simplified
+
+
+def test_shrinks_if_method_is_renamed(monkeypatch, simplified):
+    """hypothesis never calls our replacement then."""
+    monkeypatch.setattr(ConjectureRunner, "shrink", property(ConjectureRunner.shrink.__get__))
+    assert len(reported(seeded(REPEATS, check_length))) == 2
+    assert not simplified
