@@ -9,6 +9,9 @@ request too, as an empty queue does, and has then executed the steps twice. The 
 So after a failure that follows a repeat, we send the steps once to a new server. If that passes, the failure
 is still real, because any client may send its steps twice. We only hide it while shrinking a failure that
 needed no repeat, which would otherwise shrink to steps that are harmless when they are sent once.
+
+If a server waits for us to read its responses, we do so, or the later steps would never arrive. But it must
+also survive a client that leaves instead. So if it passes, a new server gets only the steps up to that point.
 """
 
 from __future__ import annotations
@@ -47,6 +50,30 @@ class ServerCheck:
     def run(self, steps: Sequence[Step], run: Run) -> Failure | None:
         """Run the steps against a new server. Return None if it has passed."""
         __tracebackhide__ = True
+        failure = self._run_and_confirm(steps, run)
+        if failure is None and run.steps_until_stall:
+            return self._leave_stalled_server(steps[: run.steps_until_stall], run)
+        return failure
+
+    def can_serve(self, services: Collection[str], steps: Sequence[Step], *, after: float) -> bool:
+        """Return whether a new server serves a well-behaved client once it has run for `after` seconds."""
+        run = Run(self.timeout, is_reported=True, grace=SHORT_GRACE)
+        failure = replace(self, start_delay=after)._run_baseline(sorted(services), steps, run)
+        return failure is None or failure.stage is Stage.SHUTDOWN
+
+    def _leave_stalled_server(self, steps: Sequence[Step], run: Run) -> Failure | None:
+        __tracebackhide__ = True
+        try:
+            failure = self._run_and_confirm(steps, run)
+        except (RuntimeError, TimeoutError):
+            return None  # For example, the first run has left a lock file behind.
+        if failure is None:
+            return None
+        leaving = f"when the client left after {len(steps)} steps without reading its responses"
+        return replace(failure, description=f"{failure.description} {leaving}")
+
+    def _run_and_confirm(self, steps: Sequence[Step], run: Run) -> Failure | None:
+        __tracebackhide__ = True
         failure = self._run_and_compare(steps, run, Timing.AGAIN_IF_DEFERRED, check_leaks=self.check_leaks)
         if failure is None:
             return None
@@ -57,12 +84,6 @@ class ServerCheck:
         elif failure.needs_repeat and run.memory.fails_without_repeat:
             return None
         return failure
-
-    def can_serve(self, services: Collection[str], steps: Sequence[Step], *, after: float) -> bool:
-        """Return whether a new server serves a well-behaved client once it has run for `after` seconds."""
-        run = Run(self.timeout, is_reported=True, grace=SHORT_GRACE)
-        failure = replace(self, start_delay=after)._run_baseline(sorted(services), steps, run)
-        return failure is None or failure.stage is Stage.SHUTDOWN
 
     def _confirm(self, failure: Failure, steps: Sequence[Step], run: Run) -> Failure:
         """Find out whether a failure needs the repeat of the steps, and return the failure to report."""

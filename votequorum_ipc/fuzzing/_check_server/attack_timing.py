@@ -129,6 +129,7 @@ class Sender:
         """Send the steps once. Also return whether the server has deferred a client, and waiting may help."""
         attacker = Attacker(self.address, step_timeout=self.run.timeout, start_timeout=start_timeout)
         verdict = attack_with(attacker, self.address, self.steps, self.run.timeout, self.probe)
+        self.run.steps_until_stall = attacker.steps_until_stall
         # A correct server may refuse an unusual buffer size.
         must_connect = any(
             isinstance(step, Connect) and step.max_msg_size == HONEST_SIZE for step in self.steps

@@ -68,6 +68,8 @@ class Run:
     """What the check has learned about the program. All the runs of a hypothesis test share it."""
     grace: float = 0.0
     """Seconds to wait for a failure in the program's threads and children, even if they are idle."""
+    steps_until_stall: int | None = None
+    """The check sets this if a server has stopped reading requests until we read its responses."""
 
 
 @dataclass
