@@ -160,6 +160,7 @@ def test_kinds_of_arbitrary_bytes():
         "header and body": lambda data: has_header(data) and len(data) > 16,
         "no header": lambda data: not has_header(data) and len(data) > 16,
         "short": lambda data: len(data) < 16,
+        "longest": lambda data: len(data) == 400,
     }
     assert not missing_kinds(arbitrary(services=service), kinds)
 
