@@ -77,9 +77,9 @@ def cluster_configs(most_nodes: int = 6) -> st.SearchStrategy[ClusterConfig]:
     """Generate cluster configurations that corosync accepts.
 
     Args:
-        most_nodes: The maximum number of nodes.
+        most_nodes: The maximum number of nodes. Few configurations have more than 30.
     """
-    nodeids = st.lists(st.integers(1, 9), min_size=1, max_size=most_nodes, unique=True)
+    nodeids = st.lists(st.integers(1, max(9, most_nodes)), min_size=1, max_size=most_nodes, unique=True)
     options = {option.name: _option_values(option) for option in QUORUM_OPTIONS}
     options["expected_votes"] = st.none() | st.integers(1, 12)
     options["auto_tie_breaker"] = st.sampled_from([TieBreaker.NONE, TieBreaker.LOWEST, TieBreaker.HIGHEST])
@@ -111,7 +111,7 @@ def happenings(
 
     Args:
         config: The cluster's configuration, which supplies the node ids and the timeouts.
-        most: The maximum number of events in a schedule. None selects the default.
+        most: The maximum number of events in a schedule. None selects the default. Few schedules exceed 200.
         daemon_faults: Also generate events that make a daemon hang, return `TryAgain` or deny access, and
             events that undo those faults.
     """
