@@ -36,6 +36,11 @@ def writes(script):
     return [step.size for step in script.steps if isinstance(step, Write)]
 
 
+@pytest.mark.parametrize("scripts", [ring_scripts, damaged_ring_scripts])
+def test_script_reaches_its_limit(scripts):
+    assert not missing_kinds(scripts(100), {"100 steps": lambda script: len(script.steps) == 100}, limit=1000)
+
+
 def test_kinds_of_ring_step():
     kinds = {cls.__name__: shaped(cls) for cls in (Read, Write, Put, Publish)}
     kinds["exact fit"] = shaped(Fill, slack=0)
