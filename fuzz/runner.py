@@ -23,6 +23,8 @@ from hypothesis import Phase
 from hypothesis.database import DirectoryBasedExampleDatabase
 from hypothesis.errors import Unsatisfiable
 
+from votequorum_ipc.fuzzing._shrinking import time_limits
+
 from .case_code import NotReplayable, as_code
 from .checker import Checker, Failure
 from .clock import Deadline, OutOfTime
@@ -201,6 +203,8 @@ class Run:
                 raise
             self.checker.raise_if_stopped(error)
         if self.checker.failure is not None:
+            # The checker has answered hypothesis's final run from memory, so `check_server` hasn't seen it.
+            time_limits.forget()
             self._analyze_and_store(self.checker.failure)
 
     def finish(self) -> None:

@@ -21,6 +21,7 @@ from fuzz.runner import fuzz
 from fuzz.target import Gone, Target
 from harness.waiting import hang
 from tests.fuzz import command
+from votequorum_ipc.fuzzing._shrinking import time_limits
 
 pytestmark = pytest.mark.sweep
 
@@ -376,3 +377,15 @@ def test_lost_program_stops_shrinking(run):
     cases = []
     report = run(target, progress=lambda report: cases.append((report.cases, bool(errors))))
     assert {count for count, is_alive in cases if not is_alive} == {report.cases}
+
+
+def test_stored_failure_is_not_called_unfinished(tmp_path, capsys):
+    """The runner answers hypothesis's final run itself, so a check never sees the end of the shrinking."""
+
+    def check(case):
+        time_limits.run_case("program", case, 1, lambda run: None)
+        assert case < 1000
+
+    assert fuzz(plain(check), minutes=math.inf, cases=100, directory=tmp_path, first_seed=1).failures
+    time_limits._report_unfinished()
+    assert "did not finish" not in capsys.readouterr().err
