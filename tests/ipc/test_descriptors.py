@@ -19,6 +19,7 @@ from harness.waiting import DEADLINE
 from tests.ipc.descriptors import limit_free_fds, open_fds
 from tests.support import assert_no_leaks, give_many_votes
 from votequorum_ipc import CsError, Library, Quorum, QuorumState, Votequorum, blocking, watch_quorum
+from votequorum_ipc.ipc import opening
 from votequorum_ipc.node import overview
 from votequorum_ipc.node.overview import read_once
 from votequorum_ipc.testing import simulated_cluster, simulated_cluster_in_process
@@ -35,6 +36,22 @@ async def test_connect_fails_cleanly_at_each_fd_limit(
         refusals += 1
     # With sockets: the setup socket, an epoll, a mapping, and one socket each for messages and events.
     assert refusals >= {"shm": 8, "socket": 5}[any_daemon.config.transport]
+
+
+async def test_guarded_connect_fails_cleanly(every_daemon, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The files of a server that isn't root need further descriptors, after they have been opened."""
+
+    def guarded(transport_class):
+        return lambda *arguments, trusted: transport_class(*arguments, trusted=False)
+
+    for number, transport_class in opening.TRANSPORTS.items():
+        monkeypatch.setitem(opening.TRANSPORTS, number, guarded(transport_class))
+    async with Votequorum.initialize() as handle:
+        await handle.getinfo()  # imports on first use need descriptors too
+    refusals = 0
+    while await is_refused(limit_free_fds(refusals)):
+        refusals += 1
+    assert refusals >= {"shm": 9, "socket": 6}[every_daemon.config.transport]
 
 
 async def is_refused(limit: contextlib.AbstractContextManager[None]) -> bool:

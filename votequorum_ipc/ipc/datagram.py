@@ -68,6 +68,9 @@ class SocketTransport(Transport):
         with contextlib.ExitStack() as cleanup:
             self._control = open_memory(self._control_path, CONTROL_BLOCK.sizeof(), trusted=trusted)
             cleanup.callback(self._control.close)
+            self._increment_requests = atomic_adder(self._control, _REQUEST_SENT, 1)
+            self._decrement_responses = atomic_adder(self._control, _RESPONSE_SENT, -1)
+            self._decrement_events = atomic_adder(self._control, _EVENT_SENT, -1)
             self.request_socket = _connect(f"{base}-response", f"{base}-request", self._max_msg_size)
             cleanup.callback(self.request_socket.close)
             self.event_socket = _connect(f"{base}-event", f"{base}-event-tx", self._max_msg_size)
@@ -77,9 +80,6 @@ class SocketTransport(Transport):
             self._keep_sockets_bound()
             cleanup.pop_all()
         self.files = [self._control]
-        self._increment_requests = atomic_adder(self._control, _REQUEST_SENT, 1)
-        self._decrement_responses = atomic_adder(self._control, _RESPONSE_SENT, -1)
-        self._decrement_events = atomic_adder(self._control, _EVENT_SENT, -1)
         # `net.core.wmem_max` may have limited the buffer to less than we asked for.
         buffer_size = self.request_socket.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF)
         self.max_request_size = min(self._max_msg_size, buffer_size - _SEND_BUFFER_RESERVE)
