@@ -32,14 +32,14 @@ def require_sanitizers(names: str = "address,undefined") -> None:
     """Skip the current test unless these sanitizers work. Some architectures and kernels lack them."""
     require_gcc()
     if not _empty_program_runs(f"-fsanitize={names}"):
-        pytest.skip(f"gcc -fsanitize={names} does not work on this machine")
+        pytest.skip(f"gcc -fsanitize={names} does not work; it needs libasan, and no preloaded library")
 
 
 def require_leak_sanitizer() -> None:
     """Skip the current test unless AddressSanitizer can look for leaks, which requires ptrace(2)."""
     require_gcc()
     if not _empty_program_runs("-fsanitize=address", asan_options="detect_leaks=1"):
-        pytest.skip("LeakSanitizer does not work on this machine")
+        pytest.skip("LeakSanitizer does not work; it needs libasan, ptrace, and no preloaded library")
 
 
 @functools.cache

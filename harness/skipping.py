@@ -69,7 +69,9 @@ def write_summary(reporter) -> None:
     reasons = collections.Counter()
     for report in reporter.stats.get("skipped", []):
         _, _, reason = report.longrepr
-        reasons[reason.removeprefix("Skipped: ")] += 1
+        # hypothesis appends the example that has skipped.
+        first_line = reason.removeprefix("Skipped: ").partition("\n")[0]
+        reasons[first_line] += 1
     if reasons:
         reporter.section("skipped tests")
     for reason, count in reasons.most_common():
