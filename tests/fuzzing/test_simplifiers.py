@@ -25,6 +25,12 @@ def test_number_moves_towards_target(start, result):
     assert towards(3)(start, lambda value: value != 3) == result
 
 
+@pytest.mark.parametrize("value", [-0.0, [0.0, -0.0]], ids=["alone", "beside zero"])
+def test_negative_zero_keeps_its_sign(value):
+    """It equals 0.0, but is encoded differently."""
+    assert repr(any_value(value, lambda candidate: repr(candidate) == repr(value))) == repr(value)
+
+
 def test_needed_items_stay():
     assert fewer("abcxdefxgh", lambda items: items.count("x") == 2) == "xx"
 

@@ -27,7 +27,7 @@ def prefer(simple: Any) -> Simplifier:
     """Return a simplifier that only tries one value."""
 
     def simplify(value: Any, fails: Fails) -> Any:
-        if simple == value or fails(simple):
+        if simple != value and fails(simple):
             return simple
         return value
 
@@ -83,7 +83,10 @@ def each(simplifier: Simplifier) -> Simplifier:
         def having(new: Any) -> Any:
             return type(items)(new if item is old or item == old else item for item in items)
 
-        return part(old, simplifier, having, fails)
+        new = simplifier(old, lambda candidate: fails(having(candidate)))
+        if new == old:
+            return items  # Equal items can still differ, as 0.0 and -0.0 do.
+        return having(new)
 
     def simplify(items: Any, fails: Fails) -> Any:
         distinct = []
