@@ -146,6 +146,14 @@ def test_cmap_value_keeps_type_and_terminator():
     assert simplest(script, fails) == ServerScript(healthy=True, faults=(simple,))
 
 
+@pytest.mark.parametrize(("failing", "result"), [({6, 1000}, 6), ({0, 1000}, 1000)])
+def test_error_becomes_try_again(failing, result):
+    def having(error):
+        return ServerScript(healthy=True, faults=(Fault("quorum", "getquorate response", {"error": error}),))
+
+    assert simplest(having(1000), lambda script: script in map(having, failing)) == having(result)
+
+
 def test_emitted_event_is_simplified():
     emit = Emit("notification event", {"quorate": 1, "view_list": (5, 6, 7)}, count=9)
     script = ServerScript(healthy=True, faults=(Fault("quorum", "connection response", emit),))

@@ -1,7 +1,8 @@
 """Simplify a failing attack or script: remove its needless steps or faults, and simplify the others.
 
 `STEPS` and `EFFECTS`, at the end, say how to simplify each kind of step and fault. A new kind needs an entry
-there, built from the functions in `simplifiers`.
+there, built from the functions in `simplifiers`. A new field of a response or event that holds a code
+belongs in `_CODES`.
 
 A simpler case must be as harmless to a correct program as a generated one. We only remove parts, shorten
 values and move numbers towards zero, so a script stays within the limits of `strategies.c_libraries`. An
@@ -15,6 +16,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, Final
 
+from ...errors import CsErrorCode
 from ...strategies import AlmostValid, Frame, Happening, Lie, ServerScript
 from ...strategies.actions import CONNECTION, Act, Changes, Emit, Fault
 from ...strategies.messages import MESSAGES, describe
@@ -200,12 +202,15 @@ def _script(script: Any, fails: Fails) -> Any:
 def _fault(fault: Fault, fails: Fails) -> Any:
     times = prefer(1) if fault.times is None else towards(1)
     fault = attributes(times=times, skip=number)(fault, fails)
-    return EFFECTS[type(fault.effect)](fault, fails)
+    return EFFECTS.get(type(fault.effect), unchanged)(fault, fails)
 
 
-def _changed_message(fault: Fault, fails: Fails) -> Any:
+def _changed_message(fault: Any, fails: Fails) -> Any:
     if fault.message == CONNECTION:
         return fault  # It only has an error code.
+    if fault.effect.keys() == {"error"}:
+        # Of all errors, a program is most likely to get this one from corosync.
+        fault = attributes(effect=prefer({"error": int(CsErrorCode.TRY_AGAIN)}))(fault, fails)
     return attributes(effect=_changes(MESSAGES[fault.service, fault.message]))(fault, fails)
 
 
