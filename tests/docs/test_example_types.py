@@ -115,7 +115,9 @@ def programs_of(*pages: Path) -> dict[str, str]:
 
 
 GUIDE_PROGRAMS = programs_of(*PAGES)
-GUIDE_PROGRAMS["device.py"] = GUIDE_PROGRAMS.pop("write_a_device_0.py")  # The guide's test imports it.
+# Later examples import these.
+GUIDE_PROGRAMS["device.py"] = GUIDE_PROGRAMS.pop("write_a_device_0.py")
+GUIDE_PROGRAMS["test_cache.py"] = GUIDE_PROGRAMS.pop("stateful_tests_0.py")
 PROGRAMS = {
     **GUIDE_PROGRAMS,
     "in_trio.py": TRIO,
