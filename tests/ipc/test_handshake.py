@@ -32,7 +32,7 @@ from votequorum_ipc.ring.sockets import Credentials
 from votequorum_ipc.wire import ServiceMessages
 from votequorum_ipc.wire.setup import CONNECTION_REQUEST
 
-STRANGER = 4242
+STRANGER = os.geteuid() + 1
 """A uid other than root's and the test's own."""
 
 
