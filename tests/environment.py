@@ -74,7 +74,7 @@ def _find_temporary_directory() -> str:
         if os.access(path, os.W_OK) and not os.statvfs(path).f_flag & os.ST_NOEXEC:
             return path
     raise pytest.UsageError(
-        "the tests run programs from temporary files; set TMPDIR to a writable directory that isn't noexec"
+        "the tests run programs from temporary files; set TMPDIR to a short, writable path that isn't noexec"
     )
 
 

@@ -13,7 +13,7 @@ from votequorum_ipc.cluster.corosync_conf.releases import REFERENCE
 def vqsim_available():
     """Skip the test if vqsim is unavailable, or fail if vqsim is required."""
     if reason := why_unavailable():
-        skip_unavailable(f"corosync-vqsim: {reason}")
+        skip_unavailable(f"this needs the package corosync-vqsim, and root or user namespaces: {reason}")
 
 
 @pytest.fixture(scope="module")

@@ -201,7 +201,7 @@ async def test_busy_response_matches_corosync(start_cluster, host):
 async def test_busy_daemon_refuses_connection(host, tmp_path):
     """The error is the same as from a real daemon that is still starting."""
     if shutil.which("tc") is None:
-        pytest.skip("tc is not installed")
+        pytest.skip("tc is not installed (apt install iproute2)")
     # A queue without capacity drops the token, so corosync never completes its first membership.
     added = host.run(["tc", "qdisc", "add", "dev", "lo", "root", "pfifo", "limit", "0"])
     if "qdisc kind is unknown" in added.stderr or "not supported" in added.stderr:

@@ -29,7 +29,7 @@ def test_random_faults_cannot_split_brain_a_safe_config(name: str) -> None:
 @pytest.mark.parametrize("name", ["three", "four waiting"])
 def test_safe_config_has_no_split_brain_in_vqsim(name: str) -> None:
     if reason := why_unavailable():
-        skip_unavailable(f"corosync-vqsim: {reason}")
+        skip_unavailable(f"this needs the package corosync-vqsim, and root or user namespaces: {reason}")
     walk_in_vqsim(SAFE[name], 20, name)
 
 

@@ -193,7 +193,7 @@ def _pages(directory: Path) -> Iterator[tuple[str, str]]:
 @pytest.mark.extended
 def test_man_pages_have_no_warnings(man_pages: Path) -> None:
     if shutil.which("man") is None:
-        pytest.skip("man is not installed")
+        pytest.skip("man is not installed (apt install man-db)")
     environment = {"PATH": "/usr/bin:/bin", "MANWIDTH": "80", "LC_ALL": "C.UTF-8"}
     for name, page in _pages(man_pages):
         argv = ["man", "--warnings", "--no-justification", "-E", "UTF-8", "-l", page]

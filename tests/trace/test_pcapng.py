@@ -46,7 +46,7 @@ def written(directory: Path, data: bytes) -> Path:
 def test_mergecap_output_is_readable(tmp_path):
     """The interfaces differ in link type and timestamp resolution."""
     if not shutil.which("mergecap"):
-        skip_unavailable("mergecap is not installed")
+        skip_unavailable("mergecap is not installed (apt install tshark)")
     network = written(tmp_path, section("<", ETHERNET, 1))
     nanoseconds, merged = tmp_path / "nanoseconds", tmp_path / "merged"
     subprocess.run(["editcap", "-F", "nsecpcap", VERSION_1, nanoseconds], check=True)

@@ -65,7 +65,7 @@ def test_records_round_trip_in_order(tmp_path):
 
 def editcap(source, *options, packets=()):
     if not shutil.which("editcap"):
-        skip_unavailable("editcap is not installed")
+        skip_unavailable("editcap is not installed (apt install tshark)")
     target = source.with_name("edited")
     subprocess.run(["editcap", *options, source, target, *packets], check=True)
     return target
