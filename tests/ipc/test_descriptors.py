@@ -19,11 +19,17 @@ from harness.waiting import DEADLINE
 from tests.ipc.descriptors import limit_free_fds, open_fds
 from tests.support import assert_no_leaks, give_many_votes
 from votequorum_ipc import CsError, Library, Quorum, QuorumState, Votequorum, blocking, watch_quorum
-from votequorum_ipc.ipc import opening
+from votequorum_ipc.ipc import identity, opening
 from votequorum_ipc.node import overview
 from votequorum_ipc.node.overview import read_once
 from votequorum_ipc.testing import simulated_cluster, simulated_cluster_in_process
 from votequorum_ipc.types import Connected
+
+
+@pytest.fixture(autouse=True)
+def _known_uid_map(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The user nobody needs a descriptor to read its uid map, and otherwise distrusts its own server."""
+    monkeypatch.setattr(identity, "_maps_all_users", lambda: True)
 
 
 async def test_connect_fails_cleanly_at_each_fd_limit(

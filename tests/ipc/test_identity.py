@@ -124,6 +124,7 @@ async def eager() -> AsyncIterator[tuple[socket.socket, Callable[[], Awaitable[C
         yield theirs, lambda: connect("votequorum", address=ours, server_uids={os.getuid()})
 
 
+@pytest.mark.skipif(os.geteuid() == NOBODY, reason="missing credentials read as nobody; run as another user")
 async def test_response_without_credentials_is_rejected(
     eager: tuple[socket.socket, Callable[[], Awaitable[Connection]]],
 ) -> None:
