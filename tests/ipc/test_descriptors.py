@@ -35,11 +35,7 @@ def _known_uid_map(monkeypatch: pytest.MonkeyPatch) -> None:
 async def test_connect_fails_cleanly_at_each_fd_limit(
     any_daemon,
 ) -> None:
-    async with Votequorum.initialize() as handle:
-        await handle.getinfo()  # imports on first use need descriptors too
-    refusals = 0
-    while await is_refused(limit_free_fds(refusals)):
-        refusals += 1
+    refusals = await count_refusals()
     # With sockets: the setup socket, an epoll, a mapping, and one socket each for messages and events.
     assert refusals >= {"shm": 8, "socket": 5}[any_daemon.config.transport]
 
@@ -52,12 +48,18 @@ async def test_guarded_connect_fails_cleanly(every_daemon, monkeypatch: pytest.M
 
     for number, transport_class in opening.TRANSPORTS.items():
         monkeypatch.setitem(opening.TRANSPORTS, number, guarded(transport_class))
+    refusals = await count_refusals()
+    assert refusals >= {"shm": 9, "socket": 6}[every_daemon.config.transport]
+
+
+async def count_refusals() -> int:
+    """Connect with ever more free file descriptors, and return how often that failed cleanly."""
     async with Votequorum.initialize() as handle:
         await handle.getinfo()  # imports on first use need descriptors too
     refusals = 0
     while await is_refused(limit_free_fds(refusals)):
         refusals += 1
-    assert refusals >= {"shm": 9, "socket": 6}[every_daemon.config.transport]
+    return refusals
 
 
 async def is_refused(limit: contextlib.AbstractContextManager[None]) -> bool:
