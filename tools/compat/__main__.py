@@ -181,7 +181,10 @@ class Matrix:
             print(f"{cell.name}: skipping packages that have no wheel: {', '.join(omitted)}", flush=True)
         chroot.import_from("/packages", minor)
         if cell.emulator and not cell.kernel:
+            # qemu-user starts threads, and Linux doesn't let a multithreaded process join a mount namespace.
             chroot.copy_host_program("nsenter")
+            # qemu-user doesn't support the netlink request of `ip neigh replace`.
+            chroot.copy_host_program("ip")
         checkout = self._checkout(cell)
         binds = {checkout: "/checkout", packages: "/packages"}
         environment = {

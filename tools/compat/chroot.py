@@ -135,11 +135,7 @@ class Chroot:
         (local / "compat.pth").write_text(f"{directory}\n")
 
     def copy_host_program(self, program: str) -> None:
-        """Copy a host program and its libraries into the chroot, so that it runs without emulation.
-
-        We need this for nsenter. qemu-user starts its own threads, and Linux doesn't let a multithreaded
-        process join a mount namespace, so an emulated nsenter always fails.
-        """
+        """Copy a host program and its libraries into the chroot, so that it runs without emulation."""
         destination = Path("opt/lent")
         (self.path / destination).mkdir(parents=True, exist_ok=True)
         source = shutil.which(program)
