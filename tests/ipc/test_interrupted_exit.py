@@ -15,7 +15,7 @@ from votequorum_ipc import watch_quorum
 from votequorum_ipc._runtime.backend import current
 
 PROGRAM = """
-import asyncio, contextlib, gc, signal, threading
+import asyncio, contextlib, gc, inspect, signal, threading
 from votequorum_ipc import *
 
 signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -87,6 +87,12 @@ def global_loop(main):
     loop.run_forever()
     loop.close()
 
+def generators_collected_first(main):
+    # The garbage collector finalizes the objects of a cycle in an order that depends on the Python version.
+    global_loop(main)
+    for generator in filter(inspect.isgenerator, gc.get_objects()):
+        generator.close()
+
 def finished_thread(main):
     loop = asyncio.new_event_loop()
     task = loop.create_task(main())
@@ -108,6 +114,7 @@ STARTS = [
     "closed_loop",
     "generators_closed",
     "global_loop",
+    "generators_collected_first",
     "finished_thread",
 ]
 

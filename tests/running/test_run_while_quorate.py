@@ -269,8 +269,7 @@ def test_watchdog_prints_traceback_before_sigkill(monkeypatch: pytest.MonkeyPatc
     timers = collections.defaultdict(mock.Mock)
     monkeypatch.setattr(coroutine, "KillTimer", timers.__getitem__)
     monkeypatch.setattr(coroutine, "faulthandler", mock.Mock())
-    with coroutine._open_watchdog(stop_within=5) as set_deadline:
-        set_deadline(100)
+    coroutine._Watchdog(stop_within=5).set_deadline(100)
     timers[signal.SIGRTMAX].set.assert_called_once_with(pytest.approx(104.9))
     timers[signal.SIGKILL].set.assert_called_once_with(105)
 
@@ -295,25 +294,24 @@ async def test_stall_only_counts_with_a_lock(
 
 HANGS_WITH_BLOCKED_SIGNALS = """
 import signal
-from votequorum_ipc.running.coroutine import _open_watchdog
+from votequorum_ipc.running.coroutine import _Watchdog
 
 signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
-with _open_watchdog(stop_within=1) as set_deadline:
-    set_deadline(0)
-    signal.pause()
+_Watchdog(stop_within=1).set_deadline(0)
+signal.pause()
 """
 
 
 RESUMES_AFTER_BOTH_TIMERS = """
 import signal, time
-from votequorum_ipc.running.coroutine import _open_watchdog
+from votequorum_ipc.running.coroutine import _Watchdog
 
-with _open_watchdog(stop_within=1) as set_deadline:
-    signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
-    set_deadline(0)
-    while len(signal.sigpending()) < 2:
-        time.sleep(0.01)
-    signal.pthread_sigmask(signal.SIG_SETMASK, ())
+watchdog = _Watchdog(stop_within=1)
+signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+watchdog.set_deadline(0)
+while len(signal.sigpending()) < 2:
+    time.sleep(0.01)
+signal.pthread_sigmask(signal.SIG_SETMASK, ())
 """
 
 

@@ -13,7 +13,7 @@ import functools
 import logging
 import os
 import signal
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable
 from numbers import Real
 from typing import Final, TypeVar, TypeVarTuple
 
@@ -117,8 +117,8 @@ async def run_while_quorate(
     call = functools.partial(work, *args)
     if not watchdog:
         return await run_permitted(permit, call, lambda deadline: None, _report)
-    with _open_watchdog(stop_within, forgive_stalls=lock is None) as set_deadline:
-        return await run_permitted(permit, call, set_deadline, _report)
+    with contextlib.closing(_Watchdog(stop_within, forgive_stalls=lock is None)) as timers:
+        return await run_permitted(permit, call, timers.set_deadline, _report)
 
 
 def make_permit(
@@ -143,29 +143,35 @@ def make_permit(
     )
 
 
-@contextlib.contextmanager
-def _open_watchdog(stop_within: float, *, forgive_stalls: bool = False) -> Iterator[Callable[[float], None]]:
-    """Start a watchdog, and yield a function that sets its deadline.
+class _Watchdog:
+    """Kills this process `stop_within` seconds after the most recently set deadline.
 
-    The watchdog kills this process `stop_within` seconds after the most recently set deadline. With
-    `forgive_stalls`, a deadline that has already passed counts from the time at which it is set.
+    With `forgive_stalls`, a deadline that has already passed counts from the time at which it is set.
+
+    This must not be a generator. If a program abandons its task, the garbage collector could finalize the
+    generator, and so delete the timers, before the coroutine that still has to disarm them.
     """
-    fatal_signal = prepare_fatal_signal()
-    traceback_signal = _traceback_signal(fatal_signal)
-    # The handler is never unregistered, because a concurrent call may still need it.
-    faulthandler.register(traceback_signal, file=_STDERR_FD)
-    with (
-        contextlib.closing(_create_timer(traceback_signal)) as traceback_timer,
-        contextlib.closing(_create_timer(fatal_signal)) as kill_timer,
-    ):
 
-        def set_deadline(deadline: float) -> None:
-            if forgive_stalls:
-                deadline = max(deadline, boottime())
-            traceback_timer.set(deadline + stop_within - _TRACEBACK_LEAD_TIME)
-            kill_timer.set(deadline + stop_within)
+    def __init__(self, stop_within: float, *, forgive_stalls: bool = False) -> None:
+        self._stop_within = stop_within
+        self._forgive_stalls = forgive_stalls
+        fatal_signal = prepare_fatal_signal()
+        traceback_signal = _traceback_signal(fatal_signal)
+        # The handler is never unregistered, because a concurrent call may still need it.
+        faulthandler.register(traceback_signal, file=_STDERR_FD)
+        with contextlib.ExitStack() as stack:
+            self._traceback_timer = stack.enter_context(contextlib.closing(_create_timer(traceback_signal)))
+            self._kill_timer = stack.enter_context(contextlib.closing(_create_timer(fatal_signal)))
+            self._cleanup = stack.pop_all()
 
-        yield set_deadline
+    def set_deadline(self, deadline: float) -> None:
+        if self._forgive_stalls:
+            deadline = max(deadline, boottime())
+        self._traceback_timer.set(deadline + self._stop_within - _TRACEBACK_LEAD_TIME)
+        self._kill_timer.set(deadline + self._stop_within)
+
+    def close(self) -> None:
+        self._cleanup.close()
 
 
 def _traceback_signal(fatal_signal: int) -> int:
