@@ -10,6 +10,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+from hypothesis import given
 from hypothesis import strategies as st
 
 from fuzz import __main__ as command
@@ -69,7 +70,21 @@ def test_guided_fuzzing_starts_with_corpus(tmp_path: Path) -> None:
 
     with lock() as session:
         Guide(session.edges, tmp_path, seed=1).step(fuzz_one_input)
-    assert tried == [b"first"]
+    assert [each.rstrip(b"\0") for each in tried] == [b"first"]
+
+
+def test_corpus_survives_a_longer_case(tmp_path: Path) -> None:
+    """An attack takes more choices than it did in 0.3.16, so the inputs from then are too short."""
+    (tmp_path / "one").write_bytes(b"first")
+    cases = []
+
+    @given(st.binary(min_size=5, max_size=5), st.binary(), st.booleans())
+    def test(case: bytes, later: bytes, last: bool) -> None:
+        cases.append(case)
+
+    with lock() as session:
+        Guide(session.edges, tmp_path, seed=1).step(test.hypothesis.fuzz_one_input)
+    assert cases == [b"first"]
 
 
 def test_coverage_guided_mode_needs_instrumented_build(tmp_path: Path) -> None:
