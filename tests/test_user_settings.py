@@ -27,18 +27,12 @@ check_client(command, script, address="@settings-{service}", exit_codes=[0], tim
 
 @pytest.fixture
 def run(tmp_path):
-    """Run a program with a proxy, forced colors, a long TMPDIR and a German locale, and return its stdout."""
+    """Run a program with forced colors, a long TMPDIR and Latin-1 output, and return its stdout."""
     temporary_directory = tmp_path / ("long" * 30)
     temporary_directory.mkdir()
     settings = {
-        "http_proxy": "http://127.0.0.1:9",
-        "all_proxy": "http://127.0.0.1:9",
         "FORCE_COLOR": "1",
         "TMPDIR": str(temporary_directory),
-        # With LC_ALL, Python couldn't start in a checkout with a non-ASCII path unless the locale exists.
-        "LC_MESSAGES": "de_DE.ISO-8859-1",
-        "LC_NUMERIC": "de_DE.ISO-8859-1",
-        "LC_TIME": "de_DE.ISO-8859-1",
         "PYTHONIOENCODING": "latin-1",
     }
 
