@@ -26,11 +26,22 @@ from ...ring.sockets import Credentials
 from ...strategies import Happening
 from ...strategies.actions import Changes
 from ...types import TransportName, ValueType
-from ...wire import Kind, Layout, ServiceMessages, cmap, service_messages
+from ...wire import Kind, Layout, ServiceMessages, cmap, cpg, service_messages
+from ...wire.layout import CS_OK
 from .generic_responses import Disconnect, Responder, zeros
 from .outgoing import Outgoing
 
 _NODEID: Final = 1
+
+_COMMANDS_WITH_RESULTS: Final = frozenset(
+    {
+        cmap.ITER_NEXT_RESPONSE,
+        cmap.TRACK_ADD_RESPONSE,
+        cmap.TRACK_DELETE_RESPONSE,
+        cpg.ITERATION_NEXT_RESPONSE,
+    }
+)
+"""The responses with a body whose requests have an effect that the client can notice."""
 
 
 class SimulatedNode:
@@ -118,8 +129,8 @@ class SimulatedResponder(Responder):
         self._remember(data, request)
         if request is cmap.GET and "value_len" in self._request_fields:
             changes = self._store_value(changes)
-        if "error" in changes and expected is not None and expected.fields == ["error"]:
-            # A command that fails must have no effect, or the client's retry would fail too.
+        if expected is not None and _is_failed_command(expected, changes):
+            # A command that fails must have no effect, or the client's retry would fail or skip an item.
             return [Outgoing(self._service, expected, zeros(expected, changes["error"]))]
 
         responses = [Outgoing(self._service, expected, raw) for raw in self._process(data)]
@@ -176,6 +187,12 @@ class SimulatedResponder(Responder):
         icmap = self._node.local.icmap
         if icmap.get(name) is None:
             icmap.put(name, icmap.get(original) or Key.of(ValueType.STRING, "a"))
+
+
+def _is_failed_command(response: Layout, changes: Changes) -> bool:
+    if response.fields == ["error"]:
+        return "error" in changes
+    return response in _COMMANDS_WITH_RESULTS and changes.get("error", CS_OK) != CS_OK
 
 
 class _Inbox:
