@@ -6,6 +6,7 @@ import pytest
 
 from harness.waiting import DEADLINE
 from tests.strategies.kinds import missing_kinds
+from tests.strategies.sampling import sample
 from tests.support import both_transports
 from votequorum_ipc import TrackFlags
 from votequorum_ipc.fuzzing import check_client
@@ -66,3 +67,12 @@ def test_scripts_have_outages(recorded, trigger):
 
     scripts = server_scripts("shm", services=["quorum"], messages=recorded, damage=False)
     assert not missing_kinds(scripts, {"outage": has_outage}, limit=2000)
+
+
+@pytest.mark.extended
+def test_large_clusters_have_no_outages():
+    """`corosync-quorumtool -m` would need more than the check's timeout to follow them."""
+    scripts = sample(server_scripts("shm", messages=[RESPONSE], damage=False), 600)
+    faults = [fault for script in scripts if script.nodes > 9 for fault in script.faults]
+    assert faults
+    assert not [each for each in faults if each.message == HANDSHAKE and isinstance(each.effect, Happening)]
