@@ -5,12 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from hypothesis import Phase, given, settings
 
 from protocol_specs.conversations import DIRECTORY
+from tests.strategies.kinds import missing_values
 from votequorum_ipc.fuzzing import attack, conversations
 from votequorum_ipc.strategies import attacks
-from votequorum_ipc.strategies.steps import Connect, Send, Step
+from votequorum_ipc.strategies.steps import Connect, Send
 from votequorum_ipc.testing import simulated_cluster_in_thread
 from votequorum_ipc.trace.recording import Recorder
 from votequorum_ipc.wire import message_id, votequorum
@@ -32,15 +32,8 @@ def test_recorded_traffic_can_be_replayed_to_simulator() -> None:
 
 def test_fuzz_cases_can_start_from_a_recording() -> None:
     steps = next(steps for steps in TOOL if steps[0] == Connect(0, "votequorum"))
-    beginnings = set()
-
-    @given(attacks(1, conversations=[steps]))
-    @settings(max_examples=30, phases=[Phase.generate], database=None, derandomize=True)
-    def draw(case: tuple[Step, ...]) -> None:
-        beginnings.add(case[:2] == steps[:2])
-
-    draw()
-    assert beginnings == {True, False}
+    beginnings = attacks(1, conversations=[steps]).map(lambda case: case[:2] == steps[:2])
+    assert not missing_values(beginnings, [True, False])
 
 
 def test_empty_recording_is_rejected(tmp_path: Path) -> None:
