@@ -3,6 +3,8 @@
 import contextlib
 import math
 import threading
+from collections.abc import Callable
+from typing import NamedTuple
 
 import pytest
 import trio
@@ -18,9 +20,16 @@ from votequorum_ipc.strategies import ServerScript
 from votequorum_ipc.wire import quorum, reply_error
 
 
+class Conversation(NamedTuple):
+    client: RawConnection
+    stop_server: Callable[[], None]
+    become_idle: Callable[[], None]
+    """Makes the server conclude that the client is idle."""
+
+
 @contextlib.contextmanager
-def client_with_unseen_request(transport, monkeypatch, server_stack):
-    """Send a request while the server is waiting. Yield the client, and an event that makes it seem idle."""
+def unseen_request(transport, monkeypatch):
+    """Send a request while the server is waiting."""
     is_waiting, is_idle = threading.Event(), threading.Event()
 
     async def wait_for_client(*arguments):
@@ -30,34 +39,29 @@ def client_with_unseen_request(transport, monkeypatch, server_stack):
 
     monkeypatch.setattr(Activity, "wait_for_client", wait_for_client)
     script = ServerScript(transport, healthy=True)
-    server = server_stack.enter_context(running_server(script, idle_timeout=math.inf))
-    with contextlib.closing(RawConnection("quorum", server.address, 8192, DEADLINE)) as client:
-        assert is_waiting.wait(DEADLINE)
-        client.send(quorum.GETQUORATE.encode(), posts=1, bells=1, chunk_size=None)
-        try:
-            yield client, is_idle
-        finally:
-            is_idle.set()
+    with contextlib.ExitStack() as serving:
+        server = serving.enter_context(running_server(script, idle_timeout=math.inf))
+        with contextlib.closing(RawConnection("quorum", server.address, 8192, DEADLINE)) as client:
+            assert is_waiting.wait(DEADLINE)
+            client.send(quorum.GETQUORATE.encode(), posts=1, bells=1, chunk_size=None)
+            try:
+                yield Conversation(client, serving.close, is_idle.set)
+            finally:
+                is_idle.set()
 
 
 @both_transports
 def test_stopping_server_responds(transport, monkeypatch):
-    with (
-        contextlib.ExitStack() as server,
-        client_with_unseen_request(transport, monkeypatch, server) as (client, _),
-    ):
-        server.close()
-        assert reply_error(client.receive() or b"") == CsErrorCode.OK
+    with unseen_request(transport, monkeypatch) as conversation:
+        conversation.stop_server()
+        assert reply_error(conversation.client.receive() or b"") == CsErrorCode.OK
 
 
 @both_transports
 def test_idle_client_gets_response(transport, monkeypatch):
-    with (
-        contextlib.ExitStack() as server,
-        client_with_unseen_request(transport, monkeypatch, server) as (client, is_idle),
-    ):
-        is_idle.set()
-        assert reply_error(eventually(client.receive)) == CsErrorCode.OK
+    with unseen_request(transport, monkeypatch) as conversation:
+        conversation.become_idle()
+        assert reply_error(eventually(conversation.client.receive)) == CsErrorCode.OK
 
 
 def test_later_request_fails_immediately(monkeypatch):
@@ -71,12 +75,11 @@ def test_later_request_fails_immediately(monkeypatch):
         may_disconnect.wait(DEADLINE)
 
     monkeypatch.setattr(RequestHandler, "finish", finish_slowly)
-    with (
-        contextlib.ExitStack() as server,
-        client_with_unseen_request("shm", monkeypatch, server) as (client, is_idle),
-    ):
-        server.callback(may_disconnect.set)
-        is_idle.set()
-        assert has_finished.wait(DEADLINE)
-        with pytest.raises(BrokenPipeError):
-            client._socket.send(b"\0")
+    with unseen_request("shm", monkeypatch) as conversation:
+        conversation.become_idle()
+        try:
+            assert has_finished.wait(DEADLINE)
+            with pytest.raises(BrokenPipeError):
+                conversation.client._socket.send(b"\0")
+        finally:
+            may_disconnect.set()
