@@ -42,6 +42,7 @@ def test_outage_follows_event(transport, unused_address):
     assert member_counts(script, TrackFlags.CHANGES, unused_address) == ["3", "2", "3"]
 
 
+@pytest.mark.extended
 def test_outage_follows_handshake(unused_address):
     """If the client blocks before it subscribes, as on a slow disk, it misses the first outages."""
     faults = tuple(Fault("quorum", HANDSHAKE, happening) for happening in OUTAGE * 20)
