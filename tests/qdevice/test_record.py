@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import socket
 import sys
 from dataclasses import replace
 from pathlib import Path
@@ -195,3 +196,22 @@ def test_successor_inherits_no_ballot(tmp_path):
         record_ballot(BALLOT)
     with open_recorder(tmp_path, "device", None):
         assert read_record(tmp_path, "device", None) is None
+
+
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_forked_child_does_not_keep_lock(tmp_path: Path) -> None:
+    parent_end, child_end = socket.socketpair()
+    with parent_end, child_end:
+        with open_recorder(tmp_path, "device", None):
+            pid = os.fork()
+            if pid == 0:
+                child_end.send(b"started")
+                child_end.recv(1)
+                os._exit(0)
+            parent_end.recv(7)
+        try:
+            with open_recorder(tmp_path, "device", None):
+                pass
+        finally:
+            parent_end.send(b".")
+            os.waitpid(pid, 0)

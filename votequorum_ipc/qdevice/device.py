@@ -48,6 +48,7 @@ from ..types import (
     RingId,
 )
 from ..votequorum import Votequorum
+from .instance_lock import InstanceLock
 from .last_vote import LastVote
 from .schedule import MAX_VOTE_AGE, Round, Schedule, Timeouts
 from .settings import MODEL_NOT_SET, Settings
@@ -126,8 +127,7 @@ class QuorumDevice:
 
     Args:
         name: The device's name, 1 to 254 bytes. It must be the same on all nodes, because corosync supports
-            one name per cluster. If two processes on one node use the same name, corosync doesn't notice, and
-            they overwrite each other's votes.
+            one name per cluster.
         address: Same as in `votequorum_ipc.ipc.connect`.
         master_wins: Make a node quorate if the device votes on any member of its partition, regardless of
             the number of votes. `wait_for_all` takes precedence. Use the same setting on all nodes. If an
@@ -143,6 +143,8 @@ class QuorumDevice:
             error message says which setting is the problem.
         Exist: On entry, if corosync-qdevice is serving this node, or if a device with another name is
             registered anywhere in the cluster.
+        Busy: On entry, if another program in this network namespace is running the device on this node.
+            A program that has stopped polling doesn't count.
         InvalidParam: On entry, if the name is invalid.
         TryAgain: On entry, if the daemon remains busy.
     """
@@ -381,7 +383,8 @@ class QuorumDevice:
         stack.push_async_callback(probe.aclose)
         self._gate = TokenGate(probe, votequorum, self._schedule)
 
-        earlier_flags = (await retry(votequorum.getinfo, deadline=deadline)).flags
+        lock = stack.enter_context(contextlib.closing(InstanceLock(self._name, self._address)))
+        earlier_flags = (await lock.acquire(votequorum, deadline)).flags
         if InfoFlags.QDEVICE_REGISTERED in earlier_flags:
             # This must come first, or the cleanup would unregister corosync-qdevice's device.
             await retry(self._check_no_corosync_qdevice, deadline=deadline)

@@ -24,9 +24,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
+from .._runtime.forking import close_in_child
 from ..addresses import Address
 from ..errors import Busy
 from ..types import RingId
+from .instance_lock import already_running
 
 _MAX_FILE_SIZE: Final = 65536
 _MAX_REASON_LENGTH: Final = 4096
@@ -113,13 +115,11 @@ def open_recorder(directory: Path, name: str, address: str | None) -> Iterator[C
             temporary_path.replace(path)
 
     with path.with_suffix(".lock").open("ab") as lock_file:
+        close_in_child(lock_file)  # Otherwise, a forked child would keep the lock after our death.
         try:
             fcntl.fcntl(lock_file, _F_OFD_SETLK, _whole_file_lock(fcntl.F_WRLCK))
         except BlockingIOError:
-            raise Busy(
-                f"quorum device {name!r} is already running on this node; stop that process first "
-                "(votequorum-ipc qdevice status shows its pid)"
-            ) from None
+            raise already_running(name) from None
         try:
             yield record
         finally:
