@@ -1,8 +1,8 @@
 """Lists the items of the public interface.
 
-Names come from the API reference and the `__all__` of every public module, and options come from click. To
-find the items that only appear at run time (JSON keys, exit codes, metrics and the environment variables
-passed to commands), we run commands against a simulated cluster.
+Names come from the manual and the examples, and options come from click. To find the items that only appear
+at run time (JSON keys, exit codes, metrics and the environment variables passed to commands), we run commands
+against a simulated cluster.
 """
 
 from __future__ import annotations
@@ -36,25 +36,11 @@ from votequorum_ipc.wire import Layout
 PACKAGE: Final = "votequorum_ipc"
 COMMAND: Final = "votequorum-ipc"
 
-DOCUMENTED: Final = (
-    "cluster.corosync_conf.parse_corosync_conf",
-    "errors.error_from_code",
-    "errors.error_from_errno",
-    "explain.why_not_quorate",
-    "node.explain.why_not_quorate",
-    "overview.Observer",
-    "watch.CHANGE_LIMIT",
-    "watch.PATIENCE",
-    "wire.layout.request",
-    "wire.layout.response",
-)
-"""Names from other modules that are public because the documentation imports them."""
+ROOT: Final = Path(__file__).parents[2]
+MANUAL: Final = ("README.md", "docs/*/**/*.md", "docs/installing.md", "examples/**/*.py", "fuzz/README.md")
 
-REFERENCE: Final = Path(__file__).parents[2] / "docs" / "reference"
-DIRECTIVE: Final = re.compile(r"^\.\. (?:auto|py:)(?:class|function|data|exception):: ([\w.]+)", re.MULTILINE)
-
-RETIRED_MODULES: Final = (f"{PACKAGE}.ipc.blocking_backend",)
-"""Aliases of modules that are now internal. Their recorded names must stay, but new members aren't public."""
+FULL_NAME: Final = re.compile(rf"\b{PACKAGE}(?:\.[A-Za-z]\w*)+")
+IMPORT: Final = re.compile(rf"from ({PACKAGE}[\w.]*) import (\([^)]*\)|[\w, ]+)")
 
 ASKED: Final = (
     *("status", "links", "health", "setvotes 2 2", "setexpected 5", "qdevice status"),
@@ -96,6 +82,8 @@ def names(paths: Iterable[str]) -> Iterator[str]:
             value = getattr(importlib.import_module(home), name)
         except (ImportError, AttributeError):
             continue
+        if inspect.ismodule(value):
+            continue
         # Of our construct classes, only the constructors are documented.
         if inspect.isclass(value) and not issubclass(value, Construct):
             yield from members(path, value)
@@ -104,32 +92,19 @@ def names(paths: Iterable[str]) -> Iterator[str]:
 
 
 def public_names() -> Iterator[str]:
-    """Yield every name that is exported or documented, and the definition of every message."""
-    for home in public_modules():
-        if home not in RETIRED_MODULES:
-            yield from (f"{home}.{name}" for name in getattr(importlib.import_module(home), "__all__", ()))
-    yield from (f"{PACKAGE}.{name}" for name in DOCUMENTED)
-    for page in REFERENCE.rglob("*.md"):
-        yield from DIRECTIVE.findall(page.read_text(encoding="utf-8"))
-    limits = (REFERENCE / "limits.md").read_text(encoding="utf-8")
-    yield from re.findall(r"`(votequorum_ipc[\w.]*\.[A-Z_]+)`", limits)
+    """Yield every name that the manual shows, the top-level exports, and the definition of every message."""
+    for pattern in MANUAL:
+        for page in ROOT.glob(pattern):
+            text = page.read_text(encoding="utf-8")
+            yield from FULL_NAME.findall(text)
+            for home, imported in IMPORT.findall(text):
+                yield from (f"{home}.{name}" for name in re.findall(r"\w+", imported))
+    yield from (f"{PACKAGE}.{name}" for name in votequorum_ipc.__all__)
     for service in KNOWN_SERVICES:
         module = importlib.import_module(f"{PACKAGE}.wire.{service}")
         for name, value in vars(module).items():
             if isinstance(value, Layout) and not name.startswith("_"):
                 yield f"{module.__name__}.{name}"
-
-
-def public_modules() -> Iterator[str]:
-    """Every module and package whose name has no private part. All names in their `__all__` are public."""
-    yield PACKAGE
-    root = Path(votequorum_ipc.__file__).parent
-    for file in sorted(root.rglob("*.py")):
-        parts = file.relative_to(root).with_suffix("").parts
-        if parts[-1] == "__init__":
-            parts = parts[:-1]
-        if parts and not any(part.startswith("_") for part in parts) and "__all__" in file.read_text():
-            yield ".".join([PACKAGE, *parts])
 
 
 def members(path: str, value: type) -> Iterator[str]:

@@ -19,7 +19,7 @@ EXTENDED = BEFORE.replace("size=...", "size=..., colour=...") + "votequorum_ipc.
 @pytest.mark.slow
 def test_no_breaking_changes():
     assert sorted(breaks(released(), present())) == [], (
-        "these changes break the released interface; restore each item, or keep its old name as an alias"
+        "these changes break the released interface; restore each item, or see CONTRIBUTING.md"
     )
 
 
@@ -29,7 +29,7 @@ def test_public_items_are_recorded():
     streams = ("json monitor", "json qdevice run")
     unrecorded = [item for item in additions(released(), public()) if not item.startswith(streams)]
     assert unrecorded == [], (
-        "unrecorded public items; make them private, or record them with `python -m tests.surface`"
+        "unrecorded public items; remove them from the manual, or record them with `python -m tests.surface`"
     )
 
 
