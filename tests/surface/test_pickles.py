@@ -6,6 +6,8 @@ import dataclasses
 import json
 import pickle
 import pkgutil
+import subprocess
+import sys
 
 import pytest
 
@@ -55,6 +57,21 @@ def test_public_classes_unpickle(release):
         except Exception as error:
             failures[name] = repr(error)
     assert failures == {}
+
+
+@pytest.mark.parametrize(
+    ("version", "name"),
+    [
+        ("21118b5a", "votequorum_ipc.types.views.QuorumState"),
+        ("98f369c0", "votequorum_ipc.check.StoryStep"),
+        ("98f369c0", "votequorum_ipc.qdevice.Outcome"),
+    ],
+)
+def test_moved_class_loads_in_a_new_process(version, name):
+    """Their old modules are at the top level, in a subpackage, and in a subpackage that has been removed."""
+    data = base64.b64decode(RELEASES[version]["classes"][name]["pickle"])
+    program = "import pickle, sys; pickle.load(sys.stdin.buffer)"
+    subprocess.run([sys.executable, "-c", program], input=data, check=True)
 
 
 @each_recorded("config")
