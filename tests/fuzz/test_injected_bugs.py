@@ -21,8 +21,9 @@ from votequorum_ipc._util.exception_groups import leaf_exceptions
 from votequorum_ipc.errors import MessageError
 from votequorum_ipc.ipc import exchange
 from votequorum_ipc.ring import buffer as ring_module
+from votequorum_ipc.strategies.actions import Act, Damage
 from votequorum_ipc.strategies.bursts import FrameBurst, RingBurst
-from votequorum_ipc.strategies.handshakes import Act, Damage, ServerScript
+from votequorum_ipc.strategies.handshakes import ServerScript
 from votequorum_ipc.strategies.messages import MESSAGES, almost_valid, frames_of
 from votequorum_ipc.strategies.rings import RingLie, ring_scripts
 from votequorum_ipc.strategies.values import named_fields

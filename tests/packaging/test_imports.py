@@ -1,7 +1,6 @@
 """What type checkers, `typing.get_type_hints` and bundlers see of the package."""
 
 import inspect
-import modulefinder
 import re
 import subprocess
 import sys
@@ -44,14 +43,6 @@ def test_subpackages_load_trio_lazily():
         "v.qdevice.run_qdevice, v.testing.simulated_cluster\n"
     )
     subprocess.run([sys.executable, "-c", program], check=True)
-
-
-@pytest.mark.thorough
-def test_bundlers_can_find_deprecated_modules():
-    finder = modulefinder.ModuleFinder(path=[str(ROOT.parent)])
-    finder.import_hook("votequorum_ipc")
-    found = {Path(module.__file__) for module in finder.modules.values() if module.__file__}
-    assert set(ROOT.glob("_compat/*.py")) <= found
 
 
 @pytest.mark.thorough
@@ -98,8 +89,5 @@ def test_test_modules_do_not_import_each_other():
 
 
 def test_watch_quorum_does_not_import_simulator() -> None:
-    code = (
-        "import sys, votequorum_ipc.node.watch; "
-        "print([name for name in sys.modules if 'ipc.cluster' in name])"
-    )
-    assert subprocess.check_output([sys.executable, "-c", code], text=True) == "[]\n"
+    code = "import sys, votequorum_ipc.node.watch; print('votequorum_ipc.cluster' in sys.modules)"
+    assert subprocess.check_output([sys.executable, "-c", code], text=True) == "False\n"

@@ -204,12 +204,3 @@ trio.run(main)
 @pytest.mark.extended
 def test_no_zombies_as_pid_1(tmp_path):
     assert run_in_namespaces(["--mount-proc"], DAEMON_UNDER_PID_1, tmp_path) == ["no zombies"]
-
-
-def test_old_module_names_still_work():
-    from votequorum_ipc import commands, qdevice, sessions
-
-    for module in (commands, sessions):
-        assert (module.SessionCommand, module.Outcome) == (SessionCommand, qdevice.Outcome)
-        assert module.GRACE == 0.5
-        assert module.inherited_environment()["PATH"] == os.environ["PATH"]

@@ -46,9 +46,9 @@ from votequorum_ipc.strategies import (
     server_scripts,
     valid,
 )
+from votequorum_ipc.strategies.actions import Act, Damage, Say
 from votequorum_ipc.strategies.attacks import without_excluded
 from votequorum_ipc.strategies.clusters import starts
-from votequorum_ipc.strategies.handshakes import Act, Damage, Say
 from votequorum_ipc.strategies.messages import MESSAGES, layouts
 from votequorum_ipc.strategies.mutations import mutation_sites
 from votequorum_ipc.strategies.rings import Write

@@ -17,7 +17,6 @@ receive events with `next_event`. Messages are `bytes` and include their header.
 | `lifetime`, `resources` | track a connection's state, and release its file descriptors and shared memory |
 | `lingering` | keep a closed connection's socket open until a pending registration is answered |
 | `debug_log` | log each message at DEBUG level |
-| `blocking_backend` | the former name of a module in `_runtime`, kept for backward compatibility |
 """
 
 from __future__ import annotations
