@@ -9,7 +9,7 @@ import trio.testing
 from harness.daemon import Daemon
 from tests.ipc.support import set_flow_control
 from votequorum_ipc import NotExist, TryAgain, Votequorum, retry
-from votequorum_ipc.retry import FIRST_PAUSE, LONGEST_PAUSE
+from votequorum_ipc.retry import INITIAL_DELAY, MAX_DELAY
 
 
 class Busy:
@@ -42,7 +42,7 @@ async def test_backoff_doubles_with_cap_and_jitter(
         runs.append(busy.pauses())
     for pauses in runs:
         for number, pause in enumerate(pauses):
-            full = min(FIRST_PAUSE * 2**number, LONGEST_PAUSE)
+            full = min(INITIAL_DELAY * 2**number, MAX_DELAY)
             assert full / 2 - 1e-9 <= pause <= full + 1e-9
     assert len({round(pauses[-1], 6) for pauses in runs}) > 10
 
@@ -53,7 +53,7 @@ async def test_last_error_is_raised_at_deadline(autojump_clock: trio.testing.Moc
     with pytest.raises(TryAgain) as refused:
         await retry(busy, "", deadline=start + 30)
     assert str(refused.value) == f"refused {len(busy.calls)}"
-    assert start + 30 - LONGEST_PAUSE <= trio.current_time() <= start + 30
+    assert start + 30 - MAX_DELAY <= trio.current_time() <= start + 30
 
 
 async def test_retry_gives_up_after_timeout(autojump_clock: trio.testing.MockClock) -> None:
@@ -61,7 +61,7 @@ async def test_retry_gives_up_after_timeout(autojump_clock: trio.testing.MockClo
     start = trio.current_time()
     with pytest.raises(TryAgain):
         await retry(Busy(10**6), "", timeout=30)
-    assert start + 30 - LONGEST_PAUSE <= trio.current_time() <= start + 30
+    assert start + 30 - MAX_DELAY <= trio.current_time() <= start + 30
 
 
 async def test_expired_deadline_allows_one_attempt() -> None:

@@ -21,10 +21,6 @@ Args = TypeVarTuple("Args")
 INITIAL_DELAY: Final = 0.01
 MAX_DELAY: Final = 1.0
 
-# Old names, kept for backward compatibility.
-FIRST_PAUSE: Final = INITIAL_DELAY
-LONGEST_PAUSE: Final = MAX_DELAY
-
 
 class Backoff:
     """Exponential backoff with jitter.

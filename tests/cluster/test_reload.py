@@ -12,10 +12,10 @@ from votequorum_ipc.cluster import (
     NodeConfig,
     QdeviceMasterWins,
     QdeviceUnregister,
-    RuntimeValue,
     ServiceKind,
     SetExpected,
     SetVotes,
+    TypedValue,
 )
 from votequorum_ipc.errors import CsErrorCode
 
@@ -24,7 +24,7 @@ from .support import DEVICE, cluster_of, error, info, live_device, poll, registe
 
 def value(cluster: Cluster, key: str) -> int | None:
     """Return the value of a runtime key on node 1."""
-    found: RuntimeValue | None = cluster.node(1).runtime.get(f"runtime.votequorum.{key}")
+    found: TypedValue | None = cluster.node(1).runtime.get(f"runtime.votequorum.{key}")
     return None if found is None else int(found.value)
 
 

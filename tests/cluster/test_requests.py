@@ -19,13 +19,13 @@ from votequorum_ipc.cluster import (
     QdeviceSetExtraInfo,
     Request,
     Response,
-    RuntimeValue,
     ServiceKind,
     SetExpected,
     SetVotes,
     TieBreaker,
     TrackStart,
     TrackStop,
+    TypedValue,
     UnknownRequest,
 )
 from votequorum_ipc.errors import CsErrorCode, Library
@@ -470,7 +470,7 @@ def test_simulated_clock_has_no_rounding_errors() -> None:
 # -- cmap ------------------------------------------------------------------------------------------------
 
 
-def runtime(cluster: Cluster, nodeid: int) -> dict[str, RuntimeValue]:
+def runtime(cluster: Cluster, nodeid: int) -> dict[str, TypedValue]:
     """Return a node's runtime keys, without their prefix."""
     prefix = "runtime.votequorum."
     return {key.removeprefix(prefix): value for key, value in cluster.node(nodeid).runtime.items()}
@@ -478,11 +478,11 @@ def runtime(cluster: Cluster, nodeid: int) -> dict[str, RuntimeValue]:
 
 def test_runtime_cmap_keys_have_expected_defaults() -> None:
     assert runtime(cluster_of(3), 2) == {
-        "this_node_id": RuntimeValue(ValueType.UINT32, 2),
-        "ev_barrier": RuntimeValue(ValueType.UINT32, 3),
-        "two_node": RuntimeValue(ValueType.UINT8, 0),
-        "lowest_node_id": RuntimeValue(ValueType.UINT32, 1),
-        "highest_node_id": RuntimeValue(ValueType.UINT32, 3),
+        "this_node_id": TypedValue(ValueType.UINT32, 2),
+        "ev_barrier": TypedValue(ValueType.UINT32, 3),
+        "two_node": TypedValue(ValueType.UINT8, 0),
+        "lowest_node_id": TypedValue(ValueType.UINT32, 1),
+        "highest_node_id": TypedValue(ValueType.UINT32, 3),
     }
 
 
@@ -496,17 +496,17 @@ def test_wait_for_all_status_is_0_once_all_join() -> None:
     """The cmap key is 1 until all nodes have joined, and 0 afterwards."""
     cluster = Cluster(ClusterConfig.of(2, two_node=True))
     cluster.up(1)
-    assert runtime(cluster, 1)["wait_for_all_status"] == RuntimeValue(ValueType.UINT8, 1)
+    assert runtime(cluster, 1)["wait_for_all_status"] == TypedValue(ValueType.UINT8, 1)
     cluster.up(2)
-    assert runtime(cluster, 1)["wait_for_all_status"] == RuntimeValue(ValueType.UINT8, 0)
+    assert runtime(cluster, 1)["wait_for_all_status"] == TypedValue(ValueType.UINT8, 0)
 
 
 def test_runtime_cmap_keys_reflect_quorum_options() -> None:
     breaker = runtime(cluster_of(2, auto_tie_breaker=(2, 1), expected_votes_tracking=True), 1)
-    assert breaker["atb_type"] == RuntimeValue(ValueType.UINT32, 3)
-    assert breaker["ev_tracking_barrier"] == RuntimeValue(ValueType.UINT32, 2)
+    assert breaker["atb_type"] == TypedValue(ValueType.UINT32, 3)
+    assert breaker["ev_tracking_barrier"] == TypedValue(ValueType.UINT32, 2)
     device = runtime(cluster_of(2, device=DeviceConfig(votes=1)), 1)
-    assert device["qdevice_can_operate"] == RuntimeValue(ValueType.UINT8, 1)
+    assert device["qdevice_can_operate"] == TypedValue(ValueType.UINT8, 1)
 
 
 @pytest.mark.parametrize("request_", [QdeviceGetExtraInfo(1), QdeviceSetExtraInfo(b"x"), UnknownRequest(99)])

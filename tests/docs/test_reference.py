@@ -136,7 +136,6 @@ def test_limit_table_matches_constants(value: str, path: str) -> None:
 def test_daemon_limits_documented() -> None:
     limits = importlib.import_module("votequorum_ipc.daemon.limits")
     names = {name for name in vars(limits) if name.isupper()}
-    names -= {"LEAST_GRANTED_MSG_SIZE", "MOST_GRANTED_MSG_SIZE"}  # aliases
     assert names - {path.rpartition(".")[2] for _, path in LIMITS} == {"BACKLOG"}
 
 

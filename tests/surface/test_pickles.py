@@ -19,6 +19,9 @@ from .pickles import CONF, DIRECTORY, pickles_in, record
 
 RELEASES = {path.stem: json.loads(path.read_text()) for path in sorted(DIRECTORY.glob("*.json"))}
 
+RENAMED = {"votequorum_ipc.daemon.Access": "votequorum_ipc.daemon.AccessRule"}
+"""The current names of classes that were recorded under another one."""
+
 
 def each_recorded(example):
     """Run a test with each distinct pickle of an example, as `encoded`."""
@@ -35,7 +38,7 @@ def load(encoded):
 
 
 def check_class(name, recorded):
-    cls = pkgutil.resolve_name(name)
+    cls = pkgutil.resolve_name(RENAMED.get(name, name))
     value = load(recorded["pickle"])
     if isinstance(value, list):  # The members of an enum.
         assert all(isinstance(member, cls) for member in value)

@@ -19,7 +19,6 @@ from ..node._following.pending_decision import PendingDecision, track_pending
 from ..node._watching.liveness import GRACE_PERIOD
 from ..node.follow import cluster_status as async_cluster_status
 from ..node.watch import DEFAULT_TIMEOUT
-from ..node.watch import PATIENCE as PATIENCE
 from ..node.watch import QuorumWatcher as AsyncQuorumWatcher
 from ..node.watch import watch_quorum as async_watch_quorum
 from ..types import ClusterStatus, QuorumView

@@ -73,11 +73,6 @@ from .node import NodeModel
 from .rules import Rules, effective_rules
 from .state import Disk
 
-# Aliases for backward compatibility.
-Node = NodeModel
-RuntimeValue = TypedValue
-Service = ServiceKind
-
 __all__ = [
     "RING_SEQ_STEP",
     "Cluster",
@@ -106,7 +101,6 @@ __all__ = [
     "Request",
     "Response",
     "Rules",
-    "RuntimeValue",
     "ServiceKind",
     "SetExpected",
     "SetVotes",

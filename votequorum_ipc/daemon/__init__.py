@@ -14,10 +14,6 @@ from .server import Server, open_server
 from .service import Route, Service, routes
 from .simulation import AddressOf, Simulation, open_simulation
 
-# Aliases for backward compatibility.
-Access = AccessRule
-Client = ServerConnection
-
 __all__ = [
     "AccessRule",
     "AddressOf",

@@ -41,7 +41,3 @@ BACKLOG: Final = 128
 
 MAX_ADDED_KEYS: Final = 10_000
 """The maximum number of keys that clients may add to a node's cmap. Adding more fails with NO_MEMORY."""
-
-# Former names.
-LEAST_GRANTED_MSG_SIZE: Final = MIN_GRANTED_MSG_SIZE
-MOST_GRANTED_MSG_SIZE: Final = MAX_GRANTED_MSG_SIZE

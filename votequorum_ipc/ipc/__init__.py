@@ -27,8 +27,6 @@ from .exchange import MAX_UNREAD_EVENT_BYTES
 from .multiplex import let_servers_end, wait_for_any
 from .opening import DEFAULT_MAX_MSG_SIZE, connect
 
-EVENT_LIMIT = MAX_UNREAD_EVENT_BYTES  # the old name, kept for backward compatibility
-
 __all__ = [
     "DEFAULT_MAX_MSG_SIZE",
     "MAX_UNREAD_EVENT_BYTES",

@@ -79,9 +79,6 @@ async def minimum_mtu(configuration: Cmap, *, encrypted_by_default: bool = False
     return encrypted_size - encrypted_size % block_size - 1 - header_size
 
 
-least_mtu = minimum_mtu  # former name
-
-
 async def read_links(services: Services, nodes: Sequence[ConfiguredNode]) -> tuple[Link, ...]:
     """Return the links to all other nodes, without statistics.
 

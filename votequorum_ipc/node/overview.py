@@ -325,28 +325,3 @@ async def read_once(
         if status.waits_for_device:
             device_seconds = follower.failover.lost + follower.failover.decision
         return Overview(status, links, statistics, reading.errors, device_seconds=device_seconds)
-
-
-@dataclass(frozen=True, slots=True)
-class Moment:
-    """The result of `read_moment`: a subset of `Overview`, kept for backward compatibility."""
-
-    status: ClusterStatus
-    links: tuple[Link, ...] | None
-    statistics: Statistics | None
-    device_seconds: float = 0.0
-
-
-async def read_moment(
-    address: str | os.PathLike[str] | None = None,
-    *,
-    link_seconds: float = 2.0,
-    decided_within: float = DECISION_SECONDS,
-    server_uids: Collection[int] | None = None,
-) -> Moment:
-    """Like `read_once`, but return a `Moment`. Kept for backward compatibility."""
-    overview = await read_once(
-        address, link_seconds=link_seconds, decided_within=decided_within, server_uids=server_uids
-    )
-    assert overview.reported is not None
-    return Moment(overview.reported, overview.links, overview.statistics, overview.device_seconds)

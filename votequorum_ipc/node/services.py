@@ -89,9 +89,6 @@ class ReconnectBackoff:
         await sleep(self.remaining())
 
 
-Patience = ReconnectBackoff  # former name
-
-
 class Services:
     """Persistent connections to a node's cfg service and to both maps of its cmap service.
 
@@ -207,8 +204,6 @@ class Reconnecting(Generic[T]):
             else:
                 await self.drop(connection)
         raise AssertionError("unreachable")
-
-    ask = call  # former name
 
     def _was_dropped(self, connection: T | None, error: CsError) -> bool:
         """Return whether a call only failed because another task dropped its connection."""

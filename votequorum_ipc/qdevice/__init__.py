@@ -15,7 +15,8 @@ trio.run(run_qdevice, "shared-disk", vote, restrict_keyboard_interrupt_to_checkp
 from .._process.session import Outcome
 from .commands import Command, Commands
 from .device import QuorumDevice, View
-from .lease import Lease, LeaseDirectory, LeaseStore
+from .lease import Lease, LeaseStore
+from .lease_directory import LeaseDirectory
 from .record import Ballot
 from .run import Vote, run_qdevice
 from .schedule import Timeouts

@@ -22,7 +22,7 @@ from typing import Any, Final, Protocol
 from .._runtime.backend import steady_time
 from ..errors import Timeout
 from .device import View
-from .lease_directory import LeaseDirectory as LeaseDirectory
+from .lease_directory import LeaseDirectory
 from .schedule import MAX_VOTE_AGE
 
 FORMAT: Final = 1

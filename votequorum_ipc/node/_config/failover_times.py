@@ -20,10 +20,6 @@ TIMEOUT_KEYS: Final = (_TOKEN, _CONFIGURED_TOKEN, _CONSENSUS, MODEL, _DEVICE_TIM
 TIMEOUT_PREFIXES: Final = ("runtime.config.totem.", "quorum.device.")
 """The cmap prefixes to track, so that we notice when a reload of corosync.conf changes a timeout."""
 
-# Former names.
-KEYS: Final = TIMEOUT_KEYS
-PREFIXES: Final = TIMEOUT_PREFIXES
-
 _MARGIN: Final = 2.0
 """Extra time to allow for a busy machine to form a ring, in seconds."""
 

@@ -83,11 +83,6 @@ class Notice:
         """Return the object that `monitor --json` prints."""
         return {"time": utc_text(self.at), "event": self.event, **self.values}
 
-    @property
-    def gravity(self) -> Severity:
-        """The former name of `severity`."""
-        return self.severity
-
 
 def notice(event: str, text: str, severity: Severity = Severity.NOTE, /, **values: Any) -> Notice:
     """Create a notice. Control characters in `text` are escaped, so it's safe to include untrusted names."""
@@ -141,11 +136,6 @@ class NoticeTracker:
                 yield replace(notices[0], text=text, merged=notices)
             else:
                 yield from notices
-
-
-# Former names.
-Gravity = Severity
-News = NoticeTracker
 
 
 def change_notice(change: Change, names: Names) -> Notice:
