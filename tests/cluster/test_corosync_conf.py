@@ -105,12 +105,6 @@ def test_uids_and_gids_are_listed() -> None:
     assert (conf.uids, conf.gids) == (("33", "hacluster"), ("haclient",))
 
 
-def test_device_algorithm_is_parsed() -> None:
-    text = with_options("device {", "model: net", "votes: 1", "net {", "algorithm: lms", "}", "}")
-    assert parse_corosync_conf(text).device_algorithm == "lms"
-    assert parse_corosync_conf(CONF).device_algorithm is None
-
-
 def test_parse_time_is_linear_in_number_of_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
     parse = Mock(wraps=totem.parse_address)
     monkeypatch.setattr(totem, "parse_address", parse)

@@ -45,7 +45,6 @@ async def test_retry_voids_result(autojump_clock, cluster, poller):
     cluster.set_statistic(1, TOKEN_AGE, 9000)
     assert await poller.query(relied_on=None) is None
     assert not poller.is_up_to_date()
-    assert not poller.is_recent(poller.queried_at)
 
 
 async def test_slow_query_shortens_validity(autojump_clock, poller, monkeypatch):

@@ -165,7 +165,7 @@ def test_body_error_keeps_its_position(files):
     raw = struct.pack("=i4xi4xi4xi", 1, 28, 1, -2)
     decoded = layout.decode(raw)
     assert decoded == pickle.loads(pickle.dumps(decoded)) == (1, -2)
-    assert (decoded.header_error, decoded.error, decoded._1) == (1, -2, -2)
+    assert (decoded.header_error, decoded.error) == (1, -2)
     assert describe(layout, raw) == "OK, error -2"
 
 

@@ -75,40 +75,9 @@ class Rules:
         return getattr(self.config, key)
 
     @property
-    def node_count(self) -> int:
-        """The number of configured nodes."""
-        return len(self.config.nodes)
-
-    @property
     def auto_tie_breaker(self) -> bool:
         """Whether a tie breaker is enabled."""
         return self.tie_breaker is not TieBreaker.NONE
-
-    # Former fields. They have no docstrings, so that the manual leaves them out.
-
-    @property
-    def allow_downscale(self) -> bool:
-        return self.config.allow_downscale
-
-    @property
-    def last_man_standing(self) -> bool:
-        return self.config.last_man_standing
-
-    @property
-    def last_man_standing_window(self) -> int:
-        return self.config.last_man_standing_window
-
-    @property
-    def tie_breaker_was_set(self) -> bool:
-        return self.config.auto_tie_breaker is not TieBreaker.NONE
-
-    @property
-    def device_timeout(self) -> int:
-        return self.device.timeout
-
-    @property
-    def device_sync_timeout(self) -> int:
-        return self.device.sync_timeout
 
     def initial_expected_votes(self, tracked: int) -> int:
         """Return the expected votes that a node starts with.
@@ -315,7 +284,7 @@ def _compute_device_votes(rules: Rules) -> None:
         return
     if rules.expected_votes:
         raise _missing_device_votes("quorum.expected_votes is set")
-    if rules.node_count != rules.nodelist_votes:
+    if len(rules.config.nodes) != rules.nodelist_votes:
         raise _missing_device_votes("not all nodes votes 1")  # corosync's wording
     rules.device_votes = rules.nodelist_votes - 1
     rules.nodelist_votes += rules.device_votes

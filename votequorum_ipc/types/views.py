@@ -266,21 +266,6 @@ class QuorumView:
             return None
         return self.status.margin
 
-    @property
-    def why(self) -> Change:
-        """The most important change, for programs from the time when a view had exactly one.
-
-        :meta private:
-        """
-        if self.error is not None:
-            return Lost(self.error)
-        if not self.changes or Connected() in self.changes:
-            return Connected()
-        for change in reversed(self.changes):
-            if isinstance(change, QuorumChanged):
-                return change
-        return self.changes[-1]
-
 
 # Before Python 3.11.4, `dataclass(slots=True)` replaces a `__setstate__` that the class defines.
 QuorumView.__setstate__ = restore_with_defaults  # type: ignore[attr-defined]

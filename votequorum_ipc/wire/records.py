@@ -8,8 +8,6 @@ import weakref
 from collections import namedtuple
 from typing import Any
 
-from .header_names import PREFIX
-
 _record_types: weakref.WeakValueDictionary[tuple[str, tuple[str, ...]], type] = weakref.WeakValueDictionary()
 
 
@@ -30,13 +28,9 @@ def _create_record_type(title: str, fields: tuple[str, ...]) -> type:
     name = re.sub(r"\W|^(?=\d)", "_", title)
     record = namedtuple(name, fields, rename=True)  # type: ignore[misc]
     for index, field in enumerate(fields):
-        getter = property(operator.itemgetter(index))
         if not hasattr(record, field):
             # `namedtuple` has renamed a field such as "from" or "_reserved".
-            setattr(record, field, getter)
-        elif PREFIX + field in fields:
-            # The former name of a body field that has the name of a header field.
-            setattr(record, f"_{index}", getter)
+            setattr(record, field, property(operator.itemgetter(index)))
 
     def reduce(self: tuple[Any, ...]) -> tuple[Any, ...]:
         return _restore, (title, fields, tuple(self))

@@ -105,14 +105,6 @@ class CorosyncConf:
         """The cmap keys that the file sets."""
         return {name: value for name, (_, value) in self.cluster.file_keys.items()}
 
-    @property
-    def device_algorithm(self) -> str | None:
-        """The value of `quorum.device.net.algorithm`, or None if it is unset."""
-        entry = self.cluster.file_keys.get("quorum.device.net.algorithm")
-        if entry is None:
-            return None
-        return str(entry.value)
-
 
 def parse_corosync_conf(text: str | bytes, release: Release = REFERENCE) -> CorosyncConf:
     """Parse and validate the content of a corosync.conf.

@@ -74,11 +74,6 @@ class Poller:
         return self._closed
 
     @property
-    def is_querying(self) -> bool:
-        """Whether a query has begun, and has neither completed nor timed out."""
-        return self._liveness.is_querying
-
-    @property
     def is_retrying(self) -> bool:
         """Whether the last query produced nothing to report."""
         return self._liveness.is_retrying
@@ -109,10 +104,6 @@ class Poller:
         if follower is None or follower.has_news() or self.is_retrying:
             return False
         return self._liveness.is_recent(steady_time(), suspended())
-
-    def is_recent(self, queried_at: float) -> bool:
-        """Return whether a query that started at this `boottime` is recent. Any thread may call this."""
-        return not self.is_retrying and boottime() - queried_at <= self._timeouts.recent_age
 
     def is_hung(self) -> bool:
         """Return whether the last query has timed out, and there is no sign of a recovery."""
