@@ -176,7 +176,7 @@ def test_import_does_not_change_click_exit_codes(unused_address: str) -> None:
 
 @pytest.mark.parametrize(
     ("module", "names"),
-    [("app.py", {*COMMANDS, "fuzz"}), ("qdevice/__init__.py", {"run", "status", "unregister"})],
+    [("app.py", set(COMMANDS)), ("qdevice/__init__.py", {"run", "status", "unregister"})],
 )
 def test_modulefinder_finds_subcommands(module: str, names: set[str]) -> None:
     """PyInstaller looks for imports in bytecode, as modulefinder does."""

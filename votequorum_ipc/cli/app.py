@@ -17,7 +17,6 @@ if TYPE_CHECKING:
         decode,
         demo,
         exporter,
-        fuzz,
         health,
         holder,
         links,
@@ -56,7 +55,6 @@ COMMANDS: Final = {
     cls=Subcommands,
     package=__package__,
     summaries=COMMANDS,
-    hidden_names=("fuzz",),
     context_settings={"help_option_names": ["-h", "--help"]},
 )
 @click.version_option(__version__)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from difflib import get_close_matches
 from importlib import import_module
 from typing import Any
@@ -57,27 +57,18 @@ class Subcommands(CommandGroup):
         package: The package that contains one module per subcommand. Each module defines `command`.
         summaries: The one-line summary of each subcommand, so that `--help` doesn't have to import the
             modules.
-        hidden_names: Subcommands that can be invoked but are not listed.
     """
 
-    def __init__(
-        self,
-        *args: Any,
-        package: str,
-        summaries: Mapping[str, str],
-        hidden_names: Collection[str] = (),
-        **kwargs: Any,
-    ) -> None:
+    def __init__(self, *args: Any, package: str, summaries: Mapping[str, str], **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         self._package = package
         self._summaries = summaries
-        self._hidden_names = hidden_names
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return list(self._summaries)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        if cmd_name not in self._summaries and cmd_name not in self._hidden_names:
+        if cmd_name not in self._summaries:
             return None
         command: click.Command = import_module(f"{self._package}.{cmd_name}").command
         return command
