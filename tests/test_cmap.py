@@ -5,7 +5,6 @@ from __future__ import annotations
 import array
 import os
 import re
-from collections import UserString
 
 import pytest
 import trio
@@ -496,17 +495,6 @@ async def test_stats_are_numeric_except_process_names(knet_daemon):
     async with Cmap.initialize(map="stats") as stats:
         strings = [key for key, value in (await stats.items()).items() if isinstance(value, str)]
     assert {key.rpartition(".")[2] for key in strings} == {"procname"}
-
-
-async def test_key_may_be_userstring():
-    key = UserString("example.key")
-    async with simulated_cluster(1) as cluster, Cmap.initialize(address=cluster.address(1)) as cmap:
-        await cmap.track_add(key, ALL)
-        await cmap.set(key, 1, ValueType.UINT8)
-        await cmap.inc(key)
-        assert await cmap.get(key) == 2
-        assert await cmap.items(UserString("example.")) == {"example.key": 2}
-        await cmap.delete(key)
 
 
 # --- more on tracking ---

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import ctypes
 import math
-from collections import UserString
 from unittest import mock
 
 import pytest
@@ -324,15 +323,6 @@ async def test_mcast_validates_payload_type():
         for message in (3, True, None, "", [256], ["a"]):
             with pytest.raises(InvalidParam):
                 await cpg.mcast(message)
-
-
-async def test_group_name_may_be_a_string_like_object():
-    async with simulated_cluster(1) as cluster, Cpg.initialize(address=cluster.address(1)) as cpg:
-        await cpg.join(UserString("group"))
-        assert (await cpg.next_event()).group == "group"
-        (address,) = await cpg.membership_get(UserString("group"))
-        assert address.node_id == address.nodeid == 1
-        await cpg.leave()
 
 
 @pytest.mark.parametrize("leave", [False, True])

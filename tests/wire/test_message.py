@@ -1,7 +1,6 @@
 """Tests that message definitions can be used like any other object from the `construct` library."""
 
 import array
-import collections
 import copy
 import ctypes
 import dataclasses
@@ -282,11 +281,6 @@ def test_ctypes_integer_is_accepted_as_payload():
             return self.value
 
     assert cpg.MCAST.decode(cpg.MCAST.encode(guarantee=2, message=Scalar(1))).message == struct.pack("=I", 1)
-
-
-def test_encode_accepts_string_like_objects():
-    layout = votequorum.QDEVICE_REGISTER
-    assert layout.encode(name=collections.UserString("disk")) == layout.encode(name="disk")
 
 
 def test_byte_array_is_padded_but_never_cut(shop):

@@ -1,6 +1,5 @@
 """Tests for cmap values and strings: what each type can hold, and what is rejected."""
 
-import collections
 import struct
 
 import pytest
@@ -75,10 +74,6 @@ def test_number_of_wrong_size_is_rejected(size):
 @pytest.mark.parametrize("raw", [b"ab", b"ab\0", b"ab\0cd\0"])
 def test_text_ends_at_first_nul(raw):
     assert decode_text(raw) == "ab"
-
-
-def test_text_may_be_a_user_string():
-    assert encode_text(collections.UserString("ab"), "key") == b"ab"
 
 
 @pytest.mark.parametrize(("text", "reason"), [(b"ab", "key must be a str"), ("\ud800", "key: .* surrogates")])

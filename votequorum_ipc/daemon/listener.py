@@ -192,7 +192,7 @@ class Listener:
             transport,
             client,
             process=functools.partial(self._process, self.service.process),
-            is_paused=lambda: self._is_paused_for(connection),
+            is_paused=lambda: self.service.is_paused_for(connection),
             on_close=self._remove,
             max_outbox_bytes=self.service.max_outbox_bytes,
             gate=self._gate,
@@ -229,12 +229,6 @@ class Listener:
             if not is_malformed_request(error):
                 self._errors.record(connection, error)
             raise
-
-    def _is_paused_for(self, connection: ServerConnection) -> bool:
-        # A subclass that is older than this method may use the name for its own data.
-        if not callable(self.service.is_paused_for):
-            return self.service.paused
-        return self.service.is_paused_for(connection)
 
     def _remove(self, connection: ServerConnection) -> None:
         was_connected = self._clients.pop(connection)

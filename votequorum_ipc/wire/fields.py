@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import struct
 import sys
-from collections import UserString
 from collections.abc import Mapping
 from typing import IO, Any, Final
 
@@ -21,8 +20,6 @@ from .exceptions import BuildError, ParseError, TruncatedError
 
 NATIVE_BYTE_ORDER: Final = ("=", "<" if sys.byteorder == "little" else ">")
 """The `struct` prefixes that select this machine's byte order."""
-
-_STRINGS: Final = (str, UserString)
 
 AS_TUPLES: Final = "_as_tuples"
 """`Layout.decode` sets this context key to make `ListOf` return plain tuples."""
@@ -129,7 +126,7 @@ class FixedField(Copyable, c.Subconstruct):  # type: ignore[misc]
 
 
 def _encode_string(value: Any, max_length: int, path: str, *, allow_nul: bool = False) -> bytes:
-    if not isinstance(value, _STRINGS):
+    if not isinstance(value, str):
         raise BuildError(f"expected a str, got {value!r}", path)
     try:
         raw = value.encode("utf-8", "surrogateescape")

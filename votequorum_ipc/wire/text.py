@@ -5,8 +5,6 @@ Strings are UTF-8. Invalid bytes become surrogate escapes, as in file names, so 
 
 from __future__ import annotations
 
-from collections import UserString
-
 from ..errors import InvalidParam
 
 
@@ -20,7 +18,7 @@ def encode_text(text: str, where: str) -> bytes:
     Raises:
         InvalidParam: If `text` is not a `str`, or contains a surrogate that is not an escaped byte.
     """
-    if not isinstance(text, str | UserString):
+    if not isinstance(text, str):
         raise InvalidParam(f"{where} must be a str, got {text!r}")
     try:
         return text.encode("utf-8", "surrogateescape")
