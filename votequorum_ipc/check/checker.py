@@ -62,7 +62,6 @@ def check(
     bounds: Bounds | None = None,
     properties: Iterable[Property] = (),
     operator: bool = False,
-    processes: int = 1,
     progress: Callable[[Progress], None] | None = None,
     absent: Collection[int] = (),
 ) -> Report:
@@ -77,7 +76,6 @@ def check(
         properties: Custom properties to check in addition to the built-in ones.
         operator: If True, assume that an operator might change the expected votes or cancel wait_for_all at
             any time.
-        processes: Ignored. This parameter is kept for backward compatibility.
         progress: Called periodically during the search.
         absent: The ids of nodes on which corosync never starts.
 

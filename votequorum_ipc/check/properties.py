@@ -77,7 +77,6 @@ class Property:
         look: Called for each state. Returns a description if the state has the property, and None otherwise.
         look_at_change: Like `look`, but called for each transition with the states before and after it.
         is_bad: False for an informational property, which does not affect the exit code.
-        concerns: Ignored. This field is kept for backward compatibility.
     """
 
     name: str
@@ -85,7 +84,6 @@ class Property:
     look: Callable[[Situation], str | None]
     look_at_change: Callable[[Situation, Situation], str | None] | None = None
     is_bad: bool = True
-    concerns: Callable[[Situation, Side], bool] | None = None
 
 
 def _find_split_brain(situation: Situation) -> str | None:
