@@ -43,9 +43,9 @@ def test_decode_tries_all_services_by_default():
     assert {line.split()[0] for line in headings(result)} == {"votequorum", "cpg"}
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", None])
-def test_file_encoding_is_detected(tmp_path, encoding):
-    """The file may be hex in UTF-16 or in UTF-8 with a byte order mark, or raw bytes."""
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", None])
+def test_file_is_text_or_raw(tmp_path, encoding):
+    """The file may be hex, with or without a byte order mark, or raw bytes."""
     path = tmp_path / "dump.txt"
     path.write_bytes(f"{SETEXPECTED.hex(' ')}\r\n".encode(encoding) if encoding else SETEXPECTED)
     result = decode("", "votequorum", str(path))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -87,12 +86,10 @@ def _read_input(file: str) -> bytes:
 
 
 def _extract_bytes(raw: bytes) -> list[Pasted]:
-    """Extract the message bytes from the input, which may be UTF-8 text, UTF-16 text or raw binary data."""
-    if raw.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return pasted(raw.decode("utf-16", "replace"))
+    """Extract the message bytes from the input. It is either text or messages, whose header has NULs."""
     if b"\0" in raw[:_HEADER_SIZE]:
         return [Pasted(1, raw)]
-    return pasted(raw.decode("utf-8", "replace"))
+    return pasted(raw.decode("utf-8-sig", "replace"))
 
 
 def _split_messages(data: bytes) -> Iterator[tuple[int, bytes]]:
