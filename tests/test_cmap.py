@@ -32,11 +32,11 @@ from votequorum_ipc import (
 )
 from votequorum_ipc import cmap as cmap_module
 from votequorum_ipc._runtime.backend import move_on_after, sleep
-from votequorum_ipc.cmap import Cmap, KeyChange, TrackType, TypedValue, Value
+from votequorum_ipc.cmap import Cmap
 from votequorum_ipc.daemon.node.keys import Key
 from votequorum_ipc.daemon.services.cmap import CmapService
 from votequorum_ipc.testing import simulated_cluster
-from votequorum_ipc.types import ValueType
+from votequorum_ipc.types import KeyChange, TrackType, TypedValue, Value, ValueType
 from votequorum_ipc.wire import cmap as wire
 
 ALL = TrackType.ADD | TrackType.MODIFY | TrackType.DELETE

@@ -32,7 +32,7 @@ from votequorum_ipc import (
     TryAgain,
     Votequorum,
 )
-from votequorum_ipc.cmap import TrackType
+from votequorum_ipc.types import TrackType
 from votequorum_ipc.wire import reply_error
 from votequorum_ipc.wire.cmap import GET_RESPONSE
 

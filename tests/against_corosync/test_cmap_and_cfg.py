@@ -25,8 +25,7 @@ from tests.daemon.events import delivered
 from votequorum_ipc import Cmap, CsError, Votequorum
 from votequorum_ipc.cfg import Cfg
 from votequorum_ipc.cluster.options import KEYS_AT_START
-from votequorum_ipc.cmap import TrackType
-from votequorum_ipc.types import ShutdownFlags, ValueType
+from votequorum_ipc.types import ShutdownFlags, TrackType, ValueType
 from votequorum_ipc.wire import cmap as wire
 
 ALL_CHANGES = TrackType.ADD | TrackType.MODIFY | TrackType.DELETE

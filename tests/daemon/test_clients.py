@@ -26,10 +26,9 @@ from votequorum_ipc import (
     TrackFlags,
     Votequorum,
 )
-from votequorum_ipc.cmap import TrackType
 from votequorum_ipc.handle import Handle
 from votequorum_ipc.testing import SimulatedCluster, simulated_cluster
-from votequorum_ipc.types import TransportName
+from votequorum_ipc.types import TrackType, TransportName
 
 pytestmark = both_transports
 

@@ -9,7 +9,6 @@ import pickle
 import pytest
 
 from votequorum_ipc import Exist, Votequorum
-from votequorum_ipc.cmap import TrackType
 from votequorum_ipc.testing import simulated_cluster
 from votequorum_ipc.types import (
     CpgAddress,
@@ -20,6 +19,7 @@ from votequorum_ipc.types import (
     OpenFlag,
     RingId,
     TrackFlags,
+    TrackType,
 )
 
 

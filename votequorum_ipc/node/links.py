@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final, TypeVar
 
 from ..cfg import Cfg
-from ..cmap import Cmap, Value
+from ..cmap import Cmap
 from ..errors import CsError, FailedOperation, NotExist
 from ..types import (
     ConfiguredNode,
@@ -25,6 +25,7 @@ from ..types import (
     NodeStatus,
     SchedulingMiss,
     TotemStatistics,
+    Value,
 )
 from .services import Services
 
