@@ -1,4 +1,7 @@
-"""Convert a case to Python code, and back."""
+"""Convert a case to Python code, and back.
+
+Stored data: `evaluate` must run the failure files of every release. `tests/fuzz/stored/` has examples.
+"""
 
 from __future__ import annotations
 

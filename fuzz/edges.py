@@ -95,7 +95,7 @@ class Guide:
 
     def _next(self) -> bytes:
         if self._untried:
-            # An earlier release's strategy may have needed fewer bytes. hypothesis ignores any surplus.
+            # Stored data: the strategy may need more bytes than were saved. hypothesis ignores any surplus.
             return self._untried.pop() + bytes(MAX_INPUT_SIZE)
         if not self._stored or self._random.random() < _RANDOM_FRACTION:
             return self._random.randbytes(self._random.randrange(16, 1024))

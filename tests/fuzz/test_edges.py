@@ -74,7 +74,7 @@ def test_guided_fuzzing_starts_with_corpus(tmp_path: Path) -> None:
 
 
 def test_corpus_survives_a_longer_case(tmp_path: Path) -> None:
-    """An attack takes more choices than it did in 0.3.16, so the inputs from then are too short."""
+    """A saved input is too short if its strategy has gained choices since."""
     (tmp_path / "one").write_bytes(b"first")
     cases = []
 

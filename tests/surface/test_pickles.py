@@ -37,6 +37,11 @@ def load(encoded):
     return pickle.loads(base64.b64decode(encoded))
 
 
+def load_in_new_process(encoded):
+    program = "import pickle, sys; pickle.load(sys.stdin.buffer)"
+    subprocess.run([sys.executable, "-c", program], input=base64.b64decode(encoded), check=True)
+
+
 def check_class(name, recorded):
     cls = pkgutil.resolve_name(RENAMED.get(name, name))
     value = load(recorded["pickle"])
@@ -72,9 +77,15 @@ def test_public_classes_unpickle(release):
 )
 def test_moved_class_loads_in_a_new_process(version, name):
     """Their old modules are at the top level, in a subpackage, and in a subpackage that has been removed."""
-    data = base64.b64decode(RELEASES[version]["classes"][name]["pickle"])
-    program = "import pickle, sys; pickle.load(sys.stdin.buffer)"
-    subprocess.run([sys.executable, "-c", program], input=data, check=True)
+    load_in_new_process(RELEASES[version]["classes"][name]["pickle"])
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("version", RELEASES)
+def test_each_pickle_loads_in_a_new_process(version):
+    """A pickle must not depend on a module that a test, or another pickle, has imported."""
+    for encoded in pickles_in(DIRECTORY / f"{version}.json"):
+        load_in_new_process(encoded)
 
 
 @each_recorded("config")

@@ -1,8 +1,12 @@
 """Stored data: keeps the pickles of earlier releases loadable. `tests/surface/pickled/` has their pickles.
 
-A pickle contains the module of each class, and the values of its fields. If you move a class that can be part
-of a public value, add it to `_MOVED_CLASSES`. If you add a field to a dataclass with slots, append it, and
-use `restore_with_defaults`.
+A pickle contains the module and the name of each class, and the values of its fields. To change a class that
+can be part of a public value:
+
+- If you move the class and remove its module, add it to `_MOVED_CLASSES`. If the module remains, the class
+  must stay importable from there, as `SendEvent` does from `strategies.handshakes`, also as `Event`.
+- If you add a field to a dataclass with slots, append it with a default, and use `has_added_fields`. Without
+  slots, a class attribute supplies the missing value, as in `MessageStruct`.
 """
 
 from __future__ import annotations
@@ -10,9 +14,11 @@ from __future__ import annotations
 import sys
 from dataclasses import fields
 from types import ModuleType
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from .lazy import lazy_attributes
+
+T = TypeVar("T")
 
 _MOVED_CLASSES: Final = {
     "attack": dict.fromkeys(
@@ -36,7 +42,6 @@ _MOVED_CLASSES: Final = {
     "commands.session": {"Outcome": "_process.session"},
     "links": {"Statistics": "node.links"},
     "sessions": {"Outcome": "_process.session"},
-    "status": {"ClusterStatus": "types"},
     "strategies.anatomy": {"Lie": "strategies.mutations"},
     "watch": {"Connected": "types", "Lost": "types", "QuorumState": "types"},
     "wire.field_types": {"MarCpgAddress": "wire.cpg", "NodeEntry": "wire.votequorum"},
@@ -54,8 +59,14 @@ def register_moved_classes(package: str) -> None:
         sys.modules[stand_in.__name__] = stand_in
 
 
-def restore_with_defaults(instance: Any, values: list[Any]) -> None:
-    """A `__setstate__` for frozen dataclasses with slots. Missing trailing fields get their defaults."""
+def has_added_fields(cls: type[T]) -> type[T]:
+    """Decorate a frozen dataclass with slots, so that fields that a pickle lacks get their defaults."""
+    # Before Python 3.11.4, `dataclass(slots=True)` replaces a `__setstate__` that the class defines.
+    cls.__setstate__ = _restore_with_defaults  # type: ignore[attr-defined]
+    return cls
+
+
+def _restore_with_defaults(instance: Any, values: list[Any]) -> None:
     members = fields(instance)
     defaults = [member.default for member in members[len(values) :]]
     for member, value in zip(members, [*values, *defaults], strict=True):

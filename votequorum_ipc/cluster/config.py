@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, fields, replace
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
-from .._util.pickling import restore_with_defaults
+from .._util.pickling import has_added_fields
 from ..types import TieBreaker, TypedValue, ValueType, parse_tie_breaker
 
 PROVIDER = "corosync_votequorum"
@@ -117,6 +117,7 @@ class DeviceConfig:
     sync_timeout: int = _option(30_000, ValueType.UINT32, least=1)
 
 
+@has_added_fields
 @dataclass(frozen=True, slots=True)
 class ClusterConfig:
     """The quorum-related settings of corosync.conf, shared by all nodes.
@@ -210,10 +211,6 @@ def _tie_breaker(value: Any) -> Any:
     if value in ("none", "lowest", "highest") or all(map(str.isdecimal, value.split())):
         return parse_tie_breaker(True, value)
     raise ConfigurationError(f"auto_tie_breaker must be lowest, highest or node ids, got {value!r}")
-
-
-# Before Python 3.11.4, `dataclass(slots=True)` replaces a `__setstate__` that the class defines.
-ClusterConfig.__setstate__ = restore_with_defaults  # type: ignore[attr-defined]
 
 
 def configuration(

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Final, TypeVar
 
 from .._runtime.backend import current_time, move_on_after
-from .._util.pickling import restore_with_defaults
+from .._util.pickling import has_added_fields
 from ..errors import BeingDecided, CsError, CsErrorCode, NotSupported, Timeout, TryAgain
 from ..ipc import sibling
 from ..types import ClusterStatus, ConfiguredNode, Link, QuorumView
@@ -60,6 +60,7 @@ def _service_of(source: str) -> str:
     return "cmap" if source == "versions" else source
 
 
+@has_added_fields
 @dataclass(frozen=True, slots=True)
 class Overview:
     """A snapshot of one node's quorum state, links and statistics."""
@@ -111,10 +112,6 @@ class Overview:
         if "quorum" in self.errors:
             return None
         return self.reported
-
-
-# Before Python 3.11.4, `dataclass(slots=True)` replaces a `__setstate__` that the class defines.
-Overview.__setstate__ = restore_with_defaults  # type: ignore[attr-defined]
 
 
 class Observer(AbstractAsyncContextManager["Observer"]):

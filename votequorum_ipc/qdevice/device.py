@@ -28,7 +28,7 @@ from .._runtime.backend import (
     steady_time,
 )
 from .._runtime.backend_protocol import INFINITY
-from .._util.pickling import restore_with_defaults
+from .._util.pickling import has_added_fields
 from .._util.printing import printable
 from ..errors import Access, CsError, Exist, InvalidParam, Library, MessageError, NotExist, Timeout
 from ..ipc import Address
@@ -67,6 +67,7 @@ HELD_BACK: Final = "the yes is held back until corosync's token arrives"
 _log = logging.getLogger(__name__)
 
 
+@has_added_fields
 @dataclass(frozen=True, slots=True)
 class View:
     """The current membership and vote counts, as seen by this node. A vote callback receives one of these.
@@ -101,10 +102,6 @@ class View:
     def time_left(self) -> float:
         """Seconds until `deadline`. Negative once it has passed."""
         return self.deadline - current_time()
-
-
-# Before Python 3.11.4, `dataclass(slots=True)` replaces a `__setstate__` that the class defines.
-View.__setstate__ = restore_with_defaults  # type: ignore[attr-defined]
 
 
 class QuorumDevice:

@@ -63,6 +63,8 @@ class LeaseStore(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class _Record:
+    """Stored data: nodes with different releases share a lease, so each must read the others' records."""
+
     number: int
     holder: int
     """The holder's node id."""

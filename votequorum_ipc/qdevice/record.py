@@ -180,6 +180,7 @@ def _is_locked(path: Path) -> bool:
 
 
 def _parse_ballot(values: Mapping[str, Any]) -> Ballot:
+    """Stored data: this must accept the records of every release, which have no version number."""
     pid = values["pid"]
     vote = values["vote"]
     reason = values["reason"]

@@ -4,9 +4,9 @@ Each packet consists of `HEADER` and a payload. A call is stored as a request pa
 followed by its response packet. A PROGRAM packet describes a process, and applies to later packets with the
 same pid. `dissect/wireshark.lua` decodes the same format.
 
-Version 2 of the format added the flags and the call number. In version 1, those bytes are always zero.
-Version 3 is for service names that don't fit in `HEADER`: the full name and a NUL precede the payload. Each
-packet has its own version, and we only use version 3 where we need it, so older releases can read the rest.
+Stored data: `_parse_packets` reads every version of the format, and each packet has its own. In version 1,
+the flags and the call number are always zero. Version 3 is only for service names that don't fit in `HEADER`:
+the full name and a NUL precede the payload.
 
 A user may save any subset of the packets with Wireshark, so the reader must not assume that any particular
 packet is present.

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from .._util.pickling import restore_with_defaults
+from .._util.pickling import has_added_fields
 from .enumerations import InfoFlags, QuorumType
 from .nodes import NodeInfo, RingId
 
@@ -101,6 +101,7 @@ class ConfiguredNode:
     address: str
 
 
+@has_added_fields
 @dataclass(frozen=True, slots=True)
 class Margin:
     """How many more simultaneous failures a partition can tolerate without losing quorum.
@@ -167,10 +168,6 @@ class Margin:
             return f"survives the loss of any {survived}, but not {one_more}"
         fatal = _join_names(self.fatal, names, "and")
         return f"survives the loss of any {survived}, but not {fatal} at the same time"
-
-
-# Before Python 3.11.4, `dataclass(slots=True)` replaces a `__setstate__` that the class defines.
-Margin.__setstate__ = restore_with_defaults  # type: ignore[attr-defined]
 
 
 def _join_names(node_ids: tuple[int, ...], names: Mapping[int, str], conjunction: str) -> str:

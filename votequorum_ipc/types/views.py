@@ -6,7 +6,7 @@ import enum
 import warnings
 from dataclasses import dataclass, field
 
-from .._util.pickling import restore_with_defaults
+from .._util.pickling import has_added_fields
 from ..errors import CsError
 from .enumerations import InfoFlags
 from .nodes import NodeInfo, RingId
@@ -156,6 +156,7 @@ class QuorumState(enum.Enum):
         return self is QuorumState.QUORATE
 
 
+@has_added_fields
 @dataclass(frozen=True, slots=True)
 class QuorumView:
     """An immutable snapshot of quorum on one node, with the changes that led to it.
@@ -265,7 +266,3 @@ class QuorumView:
         if self.status is None:
             return None
         return self.status.margin
-
-
-# Before Python 3.11.4, `dataclass(slots=True)` replaces a `__setstate__` that the class defines.
-QuorumView.__setstate__ = restore_with_defaults  # type: ignore[attr-defined]
