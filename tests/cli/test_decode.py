@@ -53,6 +53,28 @@ def test_file_is_text_or_raw(tmp_path, encoding):
     assert headings(result) == ["votequorum setexpected request: setexpected(expected votes 5)"]
 
 
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be", "latin-1"])
+def test_other_encoding_is_rejected(encoding):
+    result = decode(f"caf\u00e9$ od -An -tx1 message\n{SETEXPECTED.hex(' ')}\n".encode(encoding))
+    assert (result.exit_code, result.stdout) == (1, "")
+    assert "the input is neither UTF-8 text nor a raw message" in result.stderr
+
+
+@pytest.mark.parametrize("data", [SETEXPECTED[:-4], SETEXPECTED[:8], bytes(24)])
+def test_raw_input_needs_a_whole_message(data):
+    result = decode(data)
+    assert (result.exit_code, result.stdout) == (1, "")
+    assert "the input is neither UTF-8 text nor a raw message" in result.stderr
+
+
+def test_raw_input_may_end_truncated():
+    result = decode(SETEXPECTED + SETEXPECTED[:-4], "votequorum")
+    assert headings(result) == [
+        "votequorum setexpected request: setexpected(expected votes 5)",
+        "at 0x18: invalid message of 20 bytes: its header declares a size of 24 bytes",
+    ]
+
+
 @pytest.mark.parametrize(
     ("data", "problem"),
     [

@@ -30,8 +30,8 @@ class _Explanation(NamedTuple):
 def command(arguments: tuple[str, ...]) -> None:
     """Decode messages in hex dumps or gdb/strace output.
 
-    Reads up to 16 MiB from FILE or standard input. The input can be plain hex, a hex dump, or the output of
-    gdb or `strace -xx`.
+    Reads up to 16 MiB from FILE or standard input. The input can be raw messages, or UTF-8 text with plain
+    hex, a hex dump, or the output of gdb or `strace -xx`.
 
     SERVICE is votequorum, quorum, cmap, cfg or cpg. If you omit SERVICE, each message is tried against all
     services, and every valid interpretation is shown. If strace's output shows that a message belongs to one
@@ -86,10 +86,22 @@ def _read_input(file: str) -> bytes:
 
 
 def _extract_bytes(raw: bytes) -> list[Pasted]:
-    """Extract the message bytes from the input. It is either text or messages, whose header has NULs."""
-    if b"\0" in raw[:_HEADER_SIZE]:
+    """Extract the message bytes from the input, which is either text or raw messages.
+
+    Raises:
+        MessageError: If the input is neither, or if the text is malformed.
+    """
+    problem = "the input is neither UTF-8 text nor a raw message"
+    if b"\0" in raw[:_HEADER_SIZE]:  # Every header has NULs, and text has none.
+        if not _HEADER_SIZE <= declared_size(raw) <= len(raw):
+            raise MessageError(f"{problem}: it has NULs, but doesn't start with a complete message")
         return [Pasted(1, raw)]
-    return pasted(raw.decode("utf-8-sig", "replace"))
+    try:
+        text = raw.decode("utf-8-sig")
+    except UnicodeDecodeError as error:
+        line = error.object.count(b"\n", 0, error.start) + 1
+        raise MessageError(f"{problem}: line {line} has invalid UTF-8") from None
+    return pasted(text)
 
 
 def _split_messages(data: bytes) -> Iterator[tuple[int, bytes]]:
