@@ -1,7 +1,7 @@
 """Tracks the public interface, so that a release never breaks a program by accident.
 
-`released.txt` lists the items that the manual of the last release shows. Run `python -m tests.surface` to add
-the new items from the current checkout.
+`released.txt` lists the items that the manual shows or has shown. Run `python -m tests.surface` to add the
+new items from the current checkout.
 """
 
 from __future__ import annotations

@@ -29,17 +29,27 @@ from construct import Construct
 
 import votequorum_ipc
 import votequorum_ipc_pytest
-from votequorum_ipc.addresses import KNOWN_SERVICES
 from votequorum_ipc.cli.app import app
-from votequorum_ipc.wire import Layout
+from votequorum_ipc.wire import SERVICES, Layout, ServiceMessages
 
 PACKAGE: Final = "votequorum_ipc"
 COMMAND: Final = "votequorum-ipc"
 
 ROOT: Final = Path(__file__).parents[2]
-MANUAL: Final = ("README.md", "docs/*/**/*.md", "docs/installing.md", "examples/**/*.py", "fuzz/README.md")
+MANUAL: Final = (
+    "README.md",
+    "docs/*/**/*.md",
+    "docs/installing.md",
+    "docs/troubleshooting.md",
+    "examples/**/*.py",
+    "fuzz/README.md",
+    "protocol_specs/*.md",
+)
 
 FULL_NAME: Final = re.compile(rf"\b{PACKAGE}(?:\.[A-Za-z]\w*)+")
+SHORT_NAME: Final = re.compile(r"`([a-z]\w*(?:\.[A-Za-z]\w*)+)`")
+"""A name without the package's, such as `ipc.connect`. `names` skips the matches that don't exist."""
+
 IMPORT: Final = re.compile(rf"from ({PACKAGE}[\w.]*) import (\([^)]*\)|[\w, ]+)")
 
 ASKED: Final = (
@@ -97,13 +107,14 @@ def public_names() -> Iterator[str]:
         for page in ROOT.glob(pattern):
             text = page.read_text(encoding="utf-8")
             yield from FULL_NAME.findall(text)
+            yield from (f"{PACKAGE}.{name}" for name in SHORT_NAME.findall(text))
             for home, imported in IMPORT.findall(text):
                 yield from (f"{home}.{name}" for name in re.findall(r"\w+", imported))
     yield from (f"{PACKAGE}.{name}" for name in votequorum_ipc.__all__)
-    for service in KNOWN_SERVICES:
+    for service in SERVICES:
         module = importlib.import_module(f"{PACKAGE}.wire.{service}")
         for name, value in vars(module).items():
-            if isinstance(value, Layout) and not name.startswith("_"):
+            if isinstance(value, Layout | ServiceMessages) and not name.startswith("_"):
                 yield f"{module.__name__}.{name}"
 
 
@@ -120,8 +131,6 @@ def members(path: str, value: type) -> Iterator[str]:
     for name, annotation in fields(value).items():
         # Record only the container type. Callers use all tuples alike, but a mapping differently.
         container = annotation.partition("[")[0]
-        if (value.__name__, name, annotation) == ("Layout", "id", "int | Any"):
-            container = "int"  # It is only None for a layout that a program has declared that way.
         yield f"{path}.{name} is a {container}"
 
 
