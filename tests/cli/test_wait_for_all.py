@@ -98,7 +98,7 @@ def test_check_warns_about_lease(tmp_path, text, warns):
 
 @pytest.mark.parametrize("device_on", [None, 1, 2])
 async def test_cancel_hint_needs_no_device(device_on):
-    """A rescue sets the device's votes to 0, but an older device still tracks `quorum.`."""
+    """A rescue sets the device's votes to 0, but a device may still track `quorum.`."""
     async with simulated_cluster(3, wait_for_all=True, device=DeviceConfig(votes=0)) as cluster:
         cluster.kill(1, 2, 3)
         cluster.up(1, 2)

@@ -262,7 +262,7 @@ def test_failure_after_warm_up_is_confirmed(server):
 
 
 def test_pinned_case_fails_after_repeat(server):
-    """Version 0.3.6 reported such cases, and they must keep detecting their bugs."""
+    """Users have pinned such cases, which must keep detecting their bugs."""
 
     @settings(few, phases=[Phase.explicit])
     @given(st.just(HARMLESS))
