@@ -173,26 +173,26 @@ def test_custom_property_may_reuse_builtin_name(tmp_path: Path, monkeypatch: pyt
 
 
 @pytest.mark.parametrize(
-    ("options", "warning"),
+    ("options", "error"),
     [
-        ("--address @other", "--address is ignored without --running"),
-        ("--json --replay stuck", "--replay is ignored with --json"),
-        ("--json --vqsim stuck", "--vqsim is ignored with --json"),
-        ("--from FILE --site 1,2", "--site is ignored with --from"),
-        ("--from FILE --down node9=0.1", "--down is ignored with --from"),
-        ("--from FILE --confirm", "--confirm is ignored with --from"),
+        ("--address @other", "--address cannot be used without --running"),
+        ("--json --replay stuck", "--replay cannot be used with --json"),
+        ("--json --vqsim stuck", "--vqsim cannot be used with --json"),
+        ("--from FILE --site 1,2", "--site cannot be used with --from"),
+        ("--from FILE --down node9=0.1", "--down cannot be used with --from"),
+        ("--from FILE --confirm", "--confirm cannot be used with --from"),
         ("--from FILE --accept typo", "--accept: unknown property 'typo'"),
-        ("--from FILE --processes 2", "--processes is ignored with --from"),
-        ("--no-remedies --processes 2", "--processes is ignored with --no-remedies"),
-        ("--suggest any-node --processes 2", "--processes is ignored with --suggest"),
-        ("--together FILE --site 1,2", "--site is ignored without --down"),
+        ("--from FILE --processes 2", "--processes cannot be used with --from"),
+        ("--no-remedies --processes 2", "--processes cannot be used with --no-remedies"),
+        ("--suggest any-node --processes 2", "--processes cannot be used with --suggest"),
+        ("--together FILE --site 1,2", "--site cannot be used without --down"),
     ],
 )
-def test_warns_about_arguments_that_have_no_effect(options: str, warning: str, tmp_path: Path) -> None:
+def test_unused_argument_is_rejected(options: str, error: str, tmp_path: Path) -> None:
     file = write(tmp_path, conf(3))
     result = run(*(file if word == "FILE" else word for word in options.split()), file)
-    assert result.exit_code == 0
-    assert result.stderr.startswith(f"votequorum-ipc check: warning: {warning}")
+    assert result.exit_code == 64
+    assert error in result.stderr
 
 
 @pytest.mark.parametrize(("option", "prefix"), [("--replay", ""), ("--vqsim", "# ")])

@@ -1,16 +1,16 @@
-"""Warnings about repeated and ignored options, and about shell syntax without a shell."""
+"""Repeated and unused options, and shell syntax without a shell."""
 
 import re
-import subprocess
 import sys
 
+import click
 import pytest
 
 from votequorum_ipc.cli.app import app
-from votequorum_ipc.cli.common.mistakes import warn_about_shell_syntax
+from votequorum_ipc.qdevice import Command
 from votequorum_ipc.trace.recording import Recorder
 
-from .command import run_cli, start
+from .command import run_cli
 
 
 @pytest.mark.parametrize(
@@ -32,9 +32,10 @@ from .command import run_cli, start
         'test ! -e "/run/off-${QDEVICE_NODE_ID}"',
     ],
 )
-def test_shell_syntax_warns(line, capfd):
-    warn_about_shell_syntax(line)
-    assert "without --shell" in capfd.readouterr().err
+def test_shell_syntax_needs_shell(line):
+    Command(line, timeout=1, shell=True)
+    with pytest.raises(ValueError, match="needs a shell"):
+        Command(line, timeout=1)
 
 
 @pytest.mark.parametrize(
@@ -43,6 +44,7 @@ def test_shell_syntax_warns(line, capfd):
         "sh -c 'a && b $QUORUM_STATE'",
         'sh -c "a && b $QUORUM_STATE"',
         'sh -c "$HOME/check --quiet"',
+        'sh -ec "$HOME/check"',
         r'a "\"|" \;',
         "curl http://host/?a=1&b=2",
         "grep -q ^Primary$ role",
@@ -51,50 +53,51 @@ def test_shell_syntax_warns(line, capfd):
         "sh -c 'a\nb'",
     ],
 )
-def test_plain_arguments_do_not_warn(line, capfd):
-    warn_about_shell_syntax(line)
-    assert capfd.readouterr().err == ""
+def test_plain_arguments_need_no_shell(line):
+    Command(line, timeout=1)
 
 
-@pytest.mark.sweep
-@pytest.mark.parametrize("shell", [[], ["--shell"]], ids=["direct", "shell"])
 @pytest.mark.parametrize("command", ["qdevice run --name disk", "monitor"])
-def test_exec_warns_only_without_shell(command, shell, unused_address, tmp_path):
-    words = [*command.split(), *shell, "--exec", "true && true", "--address", unused_address]
-    environment = {"RUNTIME_DIRECTORY": str(tmp_path)}
-    with start(*words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, more=environment) as process:
-        process.stdout.readline()
-        process.terminate()
-        assert ("without --shell, '&&'" in process.stderr.read()) == (not shell)
+def test_exec_with_shell_syntax_is_rejected(command, unused_address):
+    result = run_cli(*command.split(), "--exec", "true && false", "--address", unused_address)
+    assert result.returncode == 64
+    assert "'&&' needs a shell" in result.stderr
 
 
 @pytest.mark.parametrize(
     ("name", "option", "value"),
     [
         ("monitor", "--exec", "true"),
-        ("monitor", "--on", "link"),
         ("run", "--lock", "name"),
         ("run", "--cleanup", "true"),
         ("exporter", "--listen", "127.0.0.1:1"),
         ("trace", "--read", "/dev/null"),
     ],
 )
-def test_repeated_option_warns(name, option, value, capfd):
-    """The last value still wins, even if the first one is invalid."""
-
+def test_repeated_option_is_rejected(name, option, value):
     def parse(*words):
         command = app.get_command(None, name)
         return command.make_context(name, [*words, "true"], allow_extra_args=True).params
 
     expected = parse(option, value)
     assert parse(option, value, option, value) == expected
-    assert capfd.readouterr().err == ""
-    assert parse(option, "other", option, value) == expected
-    assert f"{option} is repeated" in capfd.readouterr().err
+    with pytest.raises(click.UsageError, match=f"{option} can only be given once"):
+        parse(option, "other", option, value)
+
+
+def test_repeated_on_adds_kinds(unused_address, monkeypatch):
+    monkeypatch.setattr("votequorum_ipc.cli.monitor.Hook", lambda _, events, *__, **___: sys.exit(events))
+
+    def events(*words):
+        with pytest.raises(SystemExit) as exit_info:
+            app.get_command(None, "monitor").main([*words, "--exec", "true", "--address", unused_address])
+        return exit_info.value.code
+
+    assert events("--on", "quorum", "--on", "link") == events("--on", "quorum,link") < events()
 
 
 @pytest.mark.parametrize(
-    ("line", "ignored"),
+    ("line", "unused"),
     [
         ("monitor", []),
         ("monitor --exec-timeout 30", ["--exec-timeout"]),
@@ -104,27 +107,28 @@ def test_repeated_option_warns(name, option, value, capfd):
         ("exporter --textfile file --interval 5", []),
         ("exporter --textfile file --once", []),
         ("exporter --textfile file --listen 127.0.0.1:9664", ["--listen"]),
-        ("exporter --textfile file --tls-cert file --tls-key file", ["--tls-cert", "--tls-key"]),
-        ("exporter --once --listen 127.0.0.1:1 --interval 5", ["--listen", "--interval"]),
+        ("exporter --textfile file --tls-cert file --tls-key file", ["--tls-cert"]),
+        ("exporter --once --listen 127.0.0.1:1 --interval 5", ["--listen"]),
         ("exporter --interval 5", ["--interval"]),
+        ("exporter --print alerts --textfile file", ["--textfile"]),
     ],
 )
-def test_ignored_option_warns(line, ignored, unused_address, tmp_path, monkeypatch, capfd):
-    """The command starts anyway."""
+def test_unused_option_is_rejected(line, unused, unused_address, tmp_path, monkeypatch, capfd):
     name, *words = line.split()
     monkeypatch.chdir(tmp_path)
     (tmp_path / "file").touch()
     monkeypatch.setattr("votequorum_ipc.cli.exporter.Certificates", lambda *_: None)
     monkeypatch.setattr(f"votequorum_ipc.cli.{name}.run", lambda *_, **__: sys.exit("started"))
-    with pytest.raises(SystemExit, match="started"):
+    with pytest.raises(SystemExit) as exit_info:
         app.get_command(None, name).main([*words, "--address", unused_address])
-    assert re.findall(r"(\S+) has no effect", capfd.readouterr().err) == ignored
+    assert (exit_info.value.code == "started") == (not unused)
+    assert re.findall(r"(\S+) cannot be used", capfd.readouterr().err) == unused
 
 
-def test_replay_warns_about_address(unused_address, tmp_path):
+def test_replay_rejects_address(unused_address, tmp_path):
     path = tmp_path / "empty.pcap"
     Recorder(path).close()
     assert run_cli("trace", "--read", str(path)).stderr == ""
     result = run_cli("trace", "--read", str(path), "--address", unused_address)
-    assert result.returncode == 0
-    assert "--address has no effect with --read" in result.stderr
+    assert result.returncode == 64
+    assert "--address cannot be used with --read" in result.stderr

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 import shlex
 import subprocess
 from collections.abc import Iterator, Mapping
@@ -17,6 +18,16 @@ from .supervisor import Job, describe_returncode
 
 GRACE: Final = 0.5
 """The grace period between SIGTERM and SIGKILL, in seconds."""
+
+_QUOTED: Final = re.compile(r"""\\[^\n]|'[^']*'|(?P<script>\s-\w*c\s+)?"(?:\\.|[^"\\])*\"""", re.DOTALL)
+"""An escaped character or a quoted string. A string after `-c` is a script, which expands its own
+variables."""
+
+_SHELL_SYNTAX: Final = re.compile(r"&&|&(?!\S)|\|\|?|[;\n<>`]|\$\(|\$\{?\w+\}?")
+"""Operators and expansions. A single & inside a word is more likely part of a URL."""
+
+_QUOTED_EXPANSION: Final = re.compile(r'"[^\s\\]*?(\$\(|\$\{?[A-Za-z_]\w*\}?(?=\S*\Z))')
+"""An expansion in double quotes, unless the string looks like a script, as in `ssh host "test $A = 1"`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +52,7 @@ class SessionCommand:
         shell: Run the command line with /bin/sh.
 
     Raises:
-        ValueError: The command line is empty or has unbalanced quotes.
+        ValueError: The command line is empty, has unbalanced quotes, or has shell syntax without `shell`.
     """
 
     def __init__(self, text: str, *, shell: bool = False) -> None:
@@ -50,6 +61,7 @@ class SessionCommand:
             self._argv = ["/bin/sh", "-c", text]
         else:
             self._argv = shlex.split(text)
+            _reject_shell_syntax(text)
         if not self._argv or not text.strip():
             raise ValueError("the command must not be empty")
         self._process: SupervisedProcess | None = None
@@ -125,3 +137,16 @@ class SessionCommand:
 
     def _failure(self, detail: str) -> Outcome:
         return Outcome(self.text, False, detail)
+
+
+def _reject_shell_syntax(text: str) -> None:
+    """Raise `ValueError` for shell syntax. Without a shell, `first && second` would never run `second`."""
+    found = _SHELL_SYNTAX.findall(_QUOTED.sub("''", text).strip())
+    for quoted in _QUOTED.finditer(text):
+        if not quoted["script"] and (expansion := _QUOTED_EXPANSION.match(quoted[0])):
+            found.append(expansion[1])
+    if found:
+        raise ValueError(
+            f"{found[0]!r} needs a shell in {text!r}; pass --shell (shell=True in Python), "
+            "or put it in single quotes if it is plain text"
+        )

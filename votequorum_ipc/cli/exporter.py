@@ -25,7 +25,7 @@ from .common import (
     seconds_option,
     until_interrupted,
 )
-from .common.mistakes import SingleOption, warn_if_passed
+from .common.mistakes import SingleOption, reject_if_passed
 from .common.output import LossyOutput
 
 DEFAULT_LISTEN: Final = "127.0.0.1:9664"
@@ -109,13 +109,13 @@ def command(
     Runs until it receives SIGTERM. The metrics are a superset of ha_cluster_exporter's corosync metrics. See
     docs/reference/metrics.md for the full list.
     """
+    _reject_unused_options(printed, textfile, once)
     if printed is not None:
         click.echo(files("votequorum_ipc.exporter").joinpath(_BUNDLED_FILES[printed]).read_text(), nl=False)
         return
     if find_spec("prometheus_client") is None:
         exit_with_error(missing_package("the exporter", "prometheus_client", extra="exporter"))
     _check_tls_options(tls_cert, tls_key, tls_client_ca)
-    _warn_about_ignored_options(textfile, once)
     if textfile is not None:
         textfile = textfile.resolve()
         if textfile.exists() and not textfile.is_file():
@@ -139,14 +139,17 @@ def command(
         exit_with_error(f"{error.strerror or error}: {error.filename or destination}")
 
 
-def _warn_about_ignored_options(textfile: Path | None, once: bool) -> None:
+def _reject_unused_options(printed: str | None, textfile: Path | None, once: bool) -> None:
     server_flags = ["--listen", "--tls-cert", "--tls-key", "--tls-client-ca"]
-    if once:
-        warn_if_passed([*server_flags, "--interval"], "with --once")
+    if printed is not None:
+        query_flags = ["--textfile", "--interval", "--once", "--timeout", "--ring-id", "--address"]
+        reject_if_passed([*server_flags, *query_flags], "with --print")
+    elif once:
+        reject_if_passed([*server_flags, "--interval"], "with --once")
     elif textfile is not None:
-        warn_if_passed(server_flags, "with --textfile")
+        reject_if_passed(server_flags, "with --textfile")
     else:
-        warn_if_passed(["--interval"], "without --textfile")
+        reject_if_passed(["--interval"], "without --textfile")
 
 
 def _check_tls_options(certificate: str | None, key: str | None, client_ca: str | None) -> None:

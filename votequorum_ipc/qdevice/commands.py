@@ -27,7 +27,8 @@ class Command:
         shell: Run the command line with /bin/sh.
 
     Raises:
-        ValueError: The command line is empty or has unbalanced quotes.
+        ValueError: The command line is empty or has unbalanced quotes, or `shell` is false and it has shell
+            syntax, such as `&&` or `$VARIABLE`. To pass that as plain text, put it in single quotes.
     """
 
     def __init__(self, text: str, *, timeout: float, shell: bool = False) -> None:

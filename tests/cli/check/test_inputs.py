@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.check.configurations import conf, run, with_totem, write
+from tests.check.configurations import conf, run, write
 from tests.cli.command import AS_NOBODY, ENVIRONMENT
 
 
@@ -35,11 +35,6 @@ def test_unclosed_section_is_reported(tmp_path: Path) -> None:
     assert "every node is always quorate" in second
 
 
-@pytest.mark.parametrize("version", ["2.4.6", "2", "1.4.10", "3", "3.0.0", "3.1.10"])
-@pytest.mark.parametrize(("totem", "status"), [((), 0), (("transport: udpu", "secauth: on"), 1)])
-def test_version_before_3_gets_warning(
-    version: str, totem: tuple[str, ...], status: int, tmp_path: Path
-) -> None:
-    result = run("--for", version, write(tmp_path, with_totem(conf(3), *totem)))
-    assert ("applying the rules of corosync 3" in result.stderr) is not version.startswith("3")
-    assert result.exit_code == status
+@pytest.mark.parametrize(("version", "status"), [("2.4.6", 64), ("2", 64), ("3", 0), ("3.0.0", 0)])
+def test_version_before_3_is_rejected(version: str, status: int, tmp_path: Path) -> None:
+    assert run("--for", version, write(tmp_path, conf(3))).exit_code == status

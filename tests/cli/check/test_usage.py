@@ -1,4 +1,4 @@
-"""Test that `check` uses, rejects or warns about each of its arguments."""
+"""Test that `check` uses or rejects each of its arguments."""
 
 from __future__ import annotations
 
@@ -25,29 +25,35 @@ def warnings(line: str) -> list[str]:
     return [text.removeprefix("votequorum-ipc check: warning: ") for text in result.stderr.splitlines()]
 
 
+def usage_error(line: str) -> str:
+    result = run(*shlex.split(line))
+    assert result.exit_code == 64
+    return result.stderr.splitlines()[-1].removeprefix("Error: ")
+
+
 def test_table_lists_every_option() -> None:
     flags = {max(param.opts, key=len) for param in command.params if isinstance(param, click.Option)}
     assert set(usage.MODES_USING) == flags
 
 
 @pytest.mark.parametrize(
-    ("line", "warning"),
+    ("line", "error"),
     [
-        ("a --from b", "--from is ignored with --suggest"),
-        ("a --together", "--together is ignored with --suggest"),
-        ("a --property no:rule", "--property is ignored with --suggest"),
-        ("a --accept stuck", "--accept is ignored with --suggest"),
-        ("a --nodes 3", "--nodes is ignored with a FILE"),
-        ("--nodes 2 --for 3.1.9", "--for is ignored without a FILE"),
+        ("a --from b", "--from cannot be used with --suggest"),
+        ("a --together", "--together cannot be used with --suggest"),
+        ("a --property no:rule", "--property cannot be used with --suggest"),
+        ("a --accept stuck", "--accept cannot be used with --suggest"),
+        ("a --nodes 3", "--nodes cannot be used with a FILE"),
+        ("--nodes 2 --for 3.1.9", "--for cannot be used without a FILE"),
     ],
 )
-def test_suggest_warns_about_unused_option(line: str, warning: str) -> None:
-    assert warnings(f"--suggest any-node {line}") == [warning]
+def test_suggest_rejects_unused_option(line: str, error: str) -> None:
+    assert usage_error(f"--suggest any-node {line}") == error
 
 
-def test_running_warns_about_release(unused_address: str) -> None:
+def test_running_rejects_release(unused_address: str) -> None:
     result = run("--running", "--for", "main", "--address", unused_address)
-    assert "--for is ignored with --running" in result.stderr
+    assert "--for cannot be used with --running" in result.stderr
 
 
 @pytest.mark.parametrize(
@@ -64,13 +70,13 @@ def test_used_options_do_not_warn(line: str) -> None:
 
 
 @pytest.mark.parametrize("flag", ["--replay", "--vqsim"])
-def test_counterexample_names_its_file(flag: str) -> None:
-    assert warnings(f"a b {flag} 'split brain'") == [f"{flag} only looks at the first FILE, a"]
+def test_counterexample_needs_one_file(flag: str) -> None:
+    assert "only one FILE" in usage_error(f"a b {flag} 'split brain'")
 
 
 def test_device_option_needs_a_device(tmp_path: Path) -> None:
     write(tmp_path, conf(2, "device {", "model: custom", "}"), "device")
-    assert warnings("a --device lms") == ["--device is ignored without a quorum device in the configuration"]
+    assert "without a quorum device" in usage_error("a --device lms")
     assert warnings("a device --device lms --no-remedies") == []
 
 

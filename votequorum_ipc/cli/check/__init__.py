@@ -51,7 +51,7 @@ from .usage import validate_options, validate_property_names
     type=parse_release,
     metavar="VERSION",
     default="3.1.7",
-    help="The corosync version whose parser to emulate, such as '3.1.10' or 'main'. Default: 3.1.7.",
+    help="The version of corosync 3 whose parser to emulate, such as '3.1.10' or 'main'. Default: 3.1.7.",
 )
 @click.option(
     "--operator",
@@ -167,7 +167,7 @@ def _report(options: Options) -> int:
 
     reports = check_all(inputs, properties, options, find_remedies=not options.no_remedies)
     results = list(map(Result, inputs, reports, estimates))
-    shows_counterexample = bool(options.replay or options.vqsim) and not options.as_json
+    shows_counterexample = bool(options.replay or options.vqsim)
     if shows_counterexample:
         print_counterexample(results, options)
     else:

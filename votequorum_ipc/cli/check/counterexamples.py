@@ -17,7 +17,6 @@ from ...cluster import ClusterConfig
 from .options import Options
 from .results import Result
 from .text import estimate_lines
-from .usage import warn
 
 _QUORUM_LINE: Final = re.compile(r"^\d+:(?P<nodeid>\d+): q=(?P<quorate>\d)", re.MULTILINE)
 
@@ -29,10 +28,7 @@ Later attempts wait longer, because vqsim can be slow to print on a busy machine
 
 
 def print_counterexample(results: Sequence[Result], options: Options) -> None:
-    """Print the counterexample that `--replay` or `--vqsim` selects. Only the first result is used."""
-    if len(results) > 1:
-        flag = "--replay" if options.replay else "--vqsim"
-        warn(f"{flag} only looks at the first FILE, {results[0].source.name}")
+    """Print the counterexample that `--replay` or `--vqsim` selects."""
     report = results[0].report
     name = options.replay or options.vqsim
     stories = {verdict.name: verdict.stories[0] for verdict in report.verdicts if verdict.stories}

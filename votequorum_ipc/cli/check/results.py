@@ -37,7 +37,6 @@ from .inputs import Source
 from .options import Options, combine_probabilities, validate_components
 from .progress import ProgressPrinter, show_status
 from .running import describe_status, runtime_changes, with_runtime_assumptions
-from .usage import warn
 
 _SEARCH_SHARE: Final = 0.8
 """The fraction of the time limit that the search may use. The rest is reserved for finding remedies."""
@@ -105,7 +104,7 @@ def check_all(
 ) -> list[Report]:
     """Check the configurations in turn, dividing the remaining time equally among them."""
     if options.device and all(source.conf.cluster.device is None for source in sources):
-        warn("--device is ignored without a quorum device in the configuration")
+        raise click.UsageError("--device cannot be used without a quorum device in the configuration")
     deadline = time.monotonic() + options.seconds
     reports = []
     for index, source in enumerate(sources):

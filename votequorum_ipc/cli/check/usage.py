@@ -1,7 +1,6 @@
 """Validate combinations of options.
 
-`MODES_USING` states which modes use each option. Any other option that the user passes gets a warning. Some
-combinations are usage errors instead. Don't add to those, because existing scripts must keep working.
+`MODES_USING` states which modes use each option. Any other option that the user passes is a usage error.
 """
 
 from __future__ import annotations
@@ -71,33 +70,21 @@ _DEPENDS_ON: Final = {
 }
 """In this mode, the option has no effect without this argument."""
 
-_REJECTED_BY_SUGGEST: Final = (
-    "--down",
-    "--html",
-    "--replay",
-    "--vqsim",
-    "--confirm",
-    "--device",
-    "--faults",
-    "--operator",
-)
-
 
 def validate_options(options: Options, context: click.Context) -> None:
-    """Raise `click.UsageError` for an invalid combination, and warn about ignored options."""
+    """Raise `click.UsageError` for an invalid combination, or for an option that would be ignored."""
     passed = _passed_arguments(context)
     if options.suggest:
-        _validate_suggest(options, passed)
+        _validate_suggest(options)
     else:
         _validate_inputs(options)
 
     mode = next(mode for mode in Mode if mode in passed)
     for flag in MODES_USING:
         if flag in passed and (condition := _why_ignored(flag, mode, passed)):
-            warn(f"{flag} is ignored {condition}")
+            raise click.UsageError(f"{flag} cannot be used {condition}")
     if options.release < (3,):
-        version = ".".join(map(str, options.release))
-        warn(f"applying the rules of corosync 3, so the result may be wrong for corosync {version}")
+        raise click.UsageError("--for: versions before corosync 3 are not supported")
 
 
 def _passed_arguments(context: click.Context) -> set[str]:
@@ -125,29 +112,20 @@ def _why_ignored(flag: str, mode: Mode, passed: set[str]) -> str | None:
 
 
 def validate_property_names(known: Sequence[str], options: Options) -> None:
-    """Raise `click.UsageError` if an option refers to an unknown property. With `--from`, only warn."""
+    """Raise `click.UsageError` if an option refers to an unknown property."""
     references = [("--accept", name) for name in options.accepted]
     if options.replay is not None:
         references.append(("--replay", options.replay))
     if options.vqsim is not None:
         references.append(("--vqsim", options.vqsim))
     for flag, name in references:
-        if name in known:
-            continue
-        message = f"{flag}: unknown property {name!r}; choose from {', '.join(known)}"
-        if not options.old_file:
-            raise click.UsageError(message)
-        warn(message)
+        if name not in known:
+            raise click.UsageError(f"{flag}: unknown property {name!r}; choose from {', '.join(known)}")
 
 
-def _validate_suggest(options: Options, passed: set[str]) -> None:
-    if options.running:
-        raise click.UsageError("--suggest cannot be combined with --running")
+def _validate_suggest(options: Options) -> None:
     if len(options.files) > 1:
         raise click.UsageError("--suggest takes at most one FILE")
-    for flag in _REJECTED_BY_SUGGEST:
-        if flag in passed:
-            raise click.UsageError(f"--suggest cannot be combined with {flag}")
 
 
 def _validate_inputs(options: Options) -> None:
@@ -157,6 +135,8 @@ def _validate_inputs(options: Options) -> None:
         raise click.UsageError("specify either a corosync.conf file or --running")
     if options.html and len(options.files) > 1:
         raise click.UsageError("--html supports only one FILE")
+    if (options.replay or options.vqsim) and len(options.files) > 1 and not options.together:
+        raise click.UsageError("--replay and --vqsim support only one FILE")
     if options.old_file and options.together:
         raise click.UsageError("--from cannot be combined with --together")
     if options.old_file and len(options.files) != 1:

@@ -16,7 +16,7 @@ from ..._process.session import SessionCommand
 from ...node._formatting.notices import STYLES, Notice
 from ...qdevice.systemd import Notifier
 from ..common import json_text, options, run, seconds_option, until_interrupted
-from ..common.mistakes import SingleOption, warn_about_shell_syntax, warn_if_passed
+from ..common.mistakes import SingleOption, reject_if_passed
 from ..common.output import LossyOutput
 from ..common.tables import rendered, status_text
 from .hook import KINDS, Hook
@@ -47,8 +47,9 @@ def _parse_kinds(text: str) -> frozenset[str]:
     "--on",
     metavar="KIND,...",
     type=_parse_kinds,
-    cls=SingleOption,
-    help=f"Run COMMAND only for these kinds of change: {', '.join(KINDS)}. The default is all of them.",
+    multiple=True,
+    help=f"Run COMMAND only for these kinds of change: {', '.join(KINDS)}. May be repeated. "
+    "The default is all of them.",
 )
 @seconds_option("--exec-timeout", 30.0, "Kill COMMAND if it runs for longer than SECONDS.")
 @click.option("--shell", is_flag=True, help="Run COMMAND with /bin/sh.")
@@ -62,7 +63,7 @@ def _parse_kinds(text: str) -> frozenset[str]:
 def command(
     patience: float,
     text: str | None,
-    on: frozenset[str] | None,
+    on: tuple[frozenset[str], ...],
     exec_timeout: float,
     shell: bool,
     live: bool,
@@ -80,12 +81,12 @@ def command(
     variables.
     """
     if text is None:
-        warn_if_passed(["--exec-timeout"], "without --exec")
+        reject_if_passed(["--exec-timeout"], "without --exec")
     if live or demo:
         others = {"--exec": text, "--on": on, "--shell": shell, "--json": as_json}
         run_live(patience, address, live=live, demo=demo, others=others)
         return
-    if text is None and (on is not None or shell):
+    if text is None and (on or shell):
         raise click.UsageError("--on and --shell require --exec")
     if text is None:
         show = partial(_show, click.echo, as_json)
@@ -95,12 +96,10 @@ def command(
             hook_command = SessionCommand(text, shell=shell)
         except ValueError as error:
             raise click.UsageError(f"--exec: {error}") from None
-        if not shell:
-            warn_about_shell_syntax(text)
         # The hook must keep running even if nobody is reading our output.
         show = partial(_show, LossyOutput().line, as_json)
-        all_events = frozenset().union(*KINDS.values())
-        hook = Hook(hook_command, on or all_events, exec_timeout, report=show)
+        events = frozenset().union(*(on or KINDS.values()))
+        hook = Hook(hook_command, events, exec_timeout, report=show)
 
     async def main() -> None:
         # systemd only sets this variable for the commands that it runs when a unit stops.

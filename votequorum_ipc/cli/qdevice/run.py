@@ -19,7 +19,6 @@ from ...qdevice.commands import reusing_supervisors
 from ...qdevice.record import open_recorder, runtime_directory
 from ...qdevice.systemd import Notifier
 from ..common import FAILED, json_text, options, printable, run, seconds_option, until_interrupted, utc_now
-from ..common.mistakes import warn_about_shell_syntax
 from ..common.output import LossyOutput
 
 _MIN_SECONDS: Final = 0.01
@@ -126,9 +125,6 @@ def command(
         vote = Commands(commands, require)
     except ValueError as error:
         raise click.UsageError(str(error)) from None
-    if not shell:
-        for line in command_lines:
-            warn_about_shell_syntax(line)
     reporter = _Reporter(name, as_json)
     logging.getLogger("votequorum_ipc").addHandler(_WarningHandler(reporter.output))
     run_device = partial(

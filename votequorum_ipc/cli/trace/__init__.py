@@ -22,7 +22,7 @@ from ...trace.messages import Client, Seen, SeenCall, Trouble
 from ...trace.programs import UNKNOWN_NAME
 from ...trace.tracer import Tracer
 from ..common import DEFAULT_TIMEOUT, Seconds, fail, options, print_error, run_without_loop
-from ..common.mistakes import SingleOption, warn_if_passed
+from ..common.mistakes import SingleOption, reject_if_passed
 from .report import Report, TraceLines, TraceObjects, TraceSummary
 from .server import find_server
 
@@ -148,7 +148,7 @@ def command(
     if write and read and write.exists() and write.samefile(read):
         raise click.UsageError("--write and --read must not be the same file")
     if read:
-        warn_if_passed(["--address"], "with --read")
+        reject_if_passed(["--address"], "with --read")
 
     selection = Filter(service, client, only_changes, only_errors, slow)
     report: Report
