@@ -56,6 +56,13 @@ async def response_to(request, client):
         return b""
 
 
+async def test_scrape_can_select_metrics(connect):
+    request = b"GET /metrics?name[]=ha_cluster_corosync_quorate HTTP/1.0\r\n\r\n"
+    _, _, body = (await response_to(request, await connect())).partition(b"\r\n\r\n")
+    samples = [line for line in body.splitlines() if not line.startswith(b"#")]
+    assert samples == [b"ha_cluster_corosync_quorate 1.0"]
+
+
 @pytest.mark.parametrize(("kilobytes", "is_served"), [(60, True), (140, False)])
 async def test_request_size_is_limited(mock_clock, connect, kilobytes, is_served):
     header = b"Padding: " + b"x" * 10_000 + b"\r\n"

@@ -31,27 +31,27 @@ class CorosyncCollector(Collector):
         self._ring_id = ring_id
 
     def describe(self) -> Iterable[Family]:
-        """Tell the registry that there are no metrics to describe in advance.
-
-        Without this method, the registry might call `collect` as soon as this collector is registered.
-        """
-        return []
+        """Tell the registry the names of the metrics, which it needs for a scrape with `?name[]=`."""
+        return self._empty_families().values()
 
     def collect(self) -> Iterable[Family]:
         """Return the metric families that have at least one sample."""
         overview = self._latest()
         self._errors.update(overview.unanswered)
 
+        families = self._empty_families()
+        for name, labels, value in samples(overview, self._errors):
+            label_values = [printable(label) for label in self._filter_labels(name, labels)]
+            families[name].add_metric(label_values, value)
+        return [family for family in families.values() if family.samples]
+
+    def _empty_families(self) -> dict[str, Family]:
         families = {}
         for metric in METRICS:
             family_type = _FAMILY_TYPES[metric.kind]
             label_names = self._filter_labels(metric.short_name, metric.labels)
             families[metric.short_name] = family_type(metric.name, metric.help, labels=label_names)
-
-        for name, labels, value in samples(overview, self._errors):
-            label_values = [printable(label) for label in self._filter_labels(name, labels)]
-            families[name].add_metric(label_values, value)
-        return [family for family in families.values() if family.samples]
+        return families
 
     def _filter_labels(self, metric: str, labels: Labels) -> Labels:
         """Drop the ring id label, unless `ring_id` is enabled.
