@@ -59,7 +59,7 @@ class Reachability(enum.StrEnum):
     NOT_WITHIN = "not found"
     """The search did not find a state with the property, but it did not cover every state."""
     UNSETTLED = "not settled"
-    """The result is inconclusive, because the search stopped before it could finish."""
+    """The result is inconclusive, for example because the search stopped before it could finish."""
 
 
 @dataclass(frozen=True)
@@ -255,10 +255,12 @@ class Report:
 
     def _summarize(self, details: str) -> str:
         """Return the result in one line. If there is a problem, `details` says where to read about it."""
-        parts = [self._summarize_single_failures()]
+        parts = []
+        if not self.verdicts_on(ONE_FAILURE, Reachability.UNSETTLED):
+            parts.append(self._summarize_single_failures())
         if self.verdicts_on(SPLIT_BRAIN.name, Reachability.CANNOT_HAPPEN):
             parts.append("split brain cannot happen")
-        if self.assumption:
+        if self.assumption and parts:
             parts[-1] += f" (assuming that {self.assumption})"
         for verdict in self.bad:
             if verdict.name != ONE_FAILURE:

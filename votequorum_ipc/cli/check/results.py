@@ -36,7 +36,7 @@ from ...node.explain import LEASE_CONFLICT
 from .inputs import Source
 from .options import Options, combine_probabilities, validate_components
 from .progress import ProgressPrinter, show_status
-from .running import describe_status, runtime_changes, with_runtime_assumptions
+from .running import describe_status, runtime_changes, withdraw_doubtful_verdicts
 
 _SEARCH_SHARE: Final = 0.8
 """The fraction of the time limit that the search may use. The rest is reserved for finding remedies."""
@@ -162,7 +162,7 @@ def _check(
     report = _search(source, properties, options, seconds * _SEARCH_SHARE)
     show_status("")
     if source.status is not None:
-        report = with_runtime_assumptions(report, source.status)
+        report = withdraw_doubtful_verdicts(report, source.status)
     if not find_remedies or report.effort.stopped is Stopped.INTERRUPTED:
         return report
     return with_remedies(
