@@ -269,3 +269,8 @@ def test_device_may_be_a_string(kind: DeviceKind) -> None:
 def test_unknown_device_is_rejected() -> None:
     with pytest.raises(ValueError, match="carless"):
         check(ClusterConfig.of(2, device=DeviceConfig(votes=1)), device="carless")
+
+
+def test_unknown_absent_node_is_rejected() -> None:
+    with pytest.raises(ValueError, match="no node 99"):
+        check(ClusterConfig.of(3), absent=[99])

@@ -67,9 +67,9 @@ def test_empty_key_with_heuristics_off(check, key, status):
 
 
 @pytest.mark.parametrize("host", ["q:5403", "[fd00::1]", "192.0.2.9/24", "192.0.2.999", "a, b", ""])
-def test_unresolvable_host_warns(check, host):
+def test_unresolvable_host_never_votes(check, host):
     status, [warning] = check({"net.host": host})
-    assert status == 0
+    assert status == 2
     assert "net.host must" in warning
 
 

@@ -81,11 +81,14 @@ def check(
 
     Raises:
         ConfigurationError: If the configuration does not enable votequorum, or votequorum rejects it.
-        ValueError: If `device` is unknown, or a custom property has the same name as a built-in property.
+        ValueError: If `device` or a node in `absent` is unknown, or a custom property has the same name as a
+            built-in property.
     """
     started = time.monotonic()
     bounds = bounds or Bounds()
     rules = validated_rules(config)
+    if unknown := set(absent).difference(config.nodeids):
+        raise ValueError(f"absent: the configuration has no node {min(unknown)}")
     custom = tuple(properties)
     for prop in custom:
         if prop.name in BUILT_IN_NAMES:

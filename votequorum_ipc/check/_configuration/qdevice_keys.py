@@ -41,7 +41,7 @@ def device_kind(config: ClusterConfig) -> DeviceKind | None:
     net = _net_settings(config)
     if not net:
         return None
-    if startup_error(config):
+    if startup_error(config) or parse_address(net["host"]) is None:
         return DeviceKind.NONE
     return DeviceKind(net.get("algorithm", "ffsplit"))
 
