@@ -234,3 +234,7 @@ def test_json_has_thresholds_and_error():
 def test_disabling_unknown_metric_fails(unused_address):
     result = CliRunner().invoke(command, ["--address", unused_address, "-w", "margins="])
     assert "unknown metric 'margins'" in result.output
+
+
+def test_help_is_not_ok() -> None:
+    assert CliRunner().invoke(command, ["--help"]).exit_code == HealthState.UNKNOWN

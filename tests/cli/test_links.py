@@ -24,9 +24,10 @@ from votequorum_ipc import ClusterStatus, Cmap, QuorumType, RingId
 from votequorum_ipc.cli.common import tables
 from votequorum_ipc.node.explain import connectivity_remarks
 from votequorum_ipc.node.links import Statistics, read_statistics
+from votequorum_ipc.testing import simulated_cluster_in_thread
 from votequorum_ipc.types import ConfiguredNode, Link, LinkStatistics, LinkStatus, Member
 
-from .command import ENVIRONMENT, Line, Monitor, status, votequorum_ipc
+from .command import ENVIRONMENT, Line, Monitor, run_cli, status, votequorum_ipc
 
 PAIR = FastHeartbeats(nodes=(Node(1, second_link=True), Node(2, second_link=True)), totem={"token": 5000})
 
@@ -53,6 +54,16 @@ def statistics(daemon: Daemon) -> dict[str, str]:
 
 def cut_second_link(pair: Cluster) -> None:
     pair[2].run(["ip", "address", "del", "198.51.100.2/24", "dev", "eth0"], check=True)
+
+
+def test_dead_link_has_no_latency() -> None:
+    with simulated_cluster_in_thread(2) as cluster:
+        cluster.link(1, 2, latency=0.5)
+        cluster.kill(2)
+        text = run_cli("links", "--address", cluster.address(1)).stdout
+        [link] = json.loads(run_cli("links", "--json", "--address", cluster.address(1)).stdout)["links"]
+    assert " ms" not in text
+    assert (link["latency_ave"], link["latency_max"]) == (None, 500_000)
 
 
 def test_knet_link_status_matches_corosync_tools(start_cluster: StartCluster) -> None:

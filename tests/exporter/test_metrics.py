@@ -77,6 +77,13 @@ async def test_no_all_clear_without_node_list(autojump_clock, cluster, monkeypat
     assert [name for name, _ in scrape if "_configuration_" in name] == []
 
 
+async def test_dead_link_has_no_latency(autojump_clock, cluster):
+    cluster.link(1, 2, latency=0.5)
+    cluster.kill(2)
+    scrape = await scrape_of(cluster)
+    assert value(scrape, "link_latency_seconds", node_id="2", node="node2", link="0") is None
+
+
 async def test_durations_are_in_seconds(autojump_clock, cluster):
     cluster.set_statistic(1, "stats.srp.mtt_rx_token", 250)
     cluster.link(1, 2, latency=0.5)

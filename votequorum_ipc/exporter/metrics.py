@@ -116,7 +116,7 @@ METRICS: Final = (
     Metric("corosync_link_mtu_bytes", "Link MTU as measured by knet; 0 if unknown", _LINK),
     Metric(
         "corosync_link_latency_seconds",
-        "Average heartbeat round-trip time. Omitted until it has been measured",
+        "Average heartbeat round-trip time. Omitted until it has been measured, and while the link is down",
         _LINK,
     ),
     Metric(
@@ -246,7 +246,8 @@ def _link_samples(link: Link, labels: Labels) -> Iterator[Sample]:
     statistics = link.statistics
     if statistics is not None:
         if statistics.latency_ave:
-            yield "corosync_link_latency_seconds", labels, statistics.latency_ave / 1e6
+            if link.status.connected:
+                yield "corosync_link_latency_seconds", labels, statistics.latency_ave / 1e6
             yield "corosync_link_latency_max_seconds", labels, statistics.latency_max / 1e6
         yield "corosync_link_down_total", labels, statistics.down_count
         yield "corosync_link_pings_sent_total", labels, statistics.tx_ping_packets

@@ -249,6 +249,6 @@ def link_figures(link: Link) -> tuple[str, str, str, str]:
     if statistics is None:
         return _UNKNOWN, mtu, _UNKNOWN, _UNKNOWN
     latency = _UNKNOWN
-    if statistics.latency_ave:
+    if link.status.connected and statistics.latency_ave:
         latency = f"{statistics.latency_ave / 1000:.1f} ms"
     return latency, mtu, str(statistics.down_count), str(statistics.lost_pings)

@@ -47,13 +47,15 @@ def _parse_warning_threshold(argument: str) -> tuple[str, str]:
 
 
 class _PluginCommand(click.Command):
-    """A command that reports usage errors and unexpected exceptions as UNKNOWN."""
+    """A command that reports usage errors, the help and unexpected exceptions as UNKNOWN."""
 
     def make_context(self, *args: Any, **kwargs: Any) -> click.Context:
         try:
             return super().make_context(*args, **kwargs)
         except click.UsageError as error:
             _exit_unknown(error.format_message())
+        except click.exceptions.Exit:
+            sys.exit(HealthState.UNKNOWN)  # After the help. `-h node1` must not look like a passed check.
 
     def invoke(self, ctx: click.Context) -> Any:
         try:

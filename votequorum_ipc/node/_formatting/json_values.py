@@ -184,10 +184,11 @@ def link_json(link: Link, status: ClusterStatus) -> dict[str, Any]:
     statistics = link.statistics
     if statistics is not None:
         result.update(
-            latency_ave=statistics.latency_ave or None,
             latency_max=statistics.latency_max or None,
             down_count=statistics.down_count,
             lost_pings=statistics.lost_pings,
             tx_total_errors=statistics.tx_total_errors,
         )
+        if link.status.connected:
+            result["latency_ave"] = statistics.latency_ave or None
     return result
