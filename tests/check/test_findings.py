@@ -13,7 +13,15 @@ from typing import Any
 import pytest
 
 from votequorum_ipc.check import Bounds, DeviceKind, Reachability, Report, Situation, Verdict, check
-from votequorum_ipc.cluster import ClusterConfig, DeviceConfig, NodeConfig, TieBreaker, multicasts, votes
+from votequorum_ipc.cluster import (
+    ClusterConfig,
+    ConfigurationError,
+    DeviceConfig,
+    NodeConfig,
+    TieBreaker,
+    multicasts,
+    votes,
+)
 
 LOWEST = TieBreaker.LOWEST
 DEVICE = DeviceConfig(votes=1)
@@ -274,3 +282,17 @@ def test_unknown_device_is_rejected() -> None:
 def test_unknown_absent_node_is_rejected() -> None:
     with pytest.raises(ValueError, match="no node 99"):
         check(ClusterConfig.of(3), absent=[99])
+
+
+@pytest.mark.parametrize("window", [0, 1, 99])
+def test_short_window_is_rejected(window: int) -> None:
+    config = ClusterConfig.of(
+        4, last_man_standing=True, auto_tie_breaker=LOWEST, last_man_standing_window=window
+    )
+    with pytest.raises(ConfigurationError, match="cannot be checked"):
+        check(config)
+
+
+def test_shortest_window_is_checked() -> None:
+    config = ClusterConfig.of(4, last_man_standing=True, last_man_standing_window=100)
+    assert outcome(config, "split brain") is Reachability.HAPPENS

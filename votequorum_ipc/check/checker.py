@@ -44,6 +44,10 @@ from .successors import MAX_SMALL_CLUSTER, Successors
 _MAX_NODES_FOR_ORDERING: Final = 16
 """We only try failures in different orders if the cluster has at most this many nodes."""
 
+MIN_WINDOW_MS: Final = 100
+"""The shortest `last_man_standing_window` that can be checked. The search assumes that the nodes have
+exchanged their votes before a window expires. On a local network, that takes a few milliseconds."""
+
 _KNOWN_SCENARIO_FAULTS: Final = 2
 """Every scenario in the `known_scenarios` module involves this many faults."""
 
@@ -80,7 +84,8 @@ def check(
         absent: The ids of nodes on which corosync never starts.
 
     Raises:
-        ConfigurationError: If the configuration does not enable votequorum, or votequorum rejects it.
+        ConfigurationError: If the configuration does not enable votequorum, votequorum rejects it, or its
+            `last_man_standing_window` is below 100 ms.
         ValueError: If `device` or a node in `absent` is unknown, or a custom property has the same name as a
             built-in property.
     """
@@ -150,11 +155,19 @@ def validated_rules(config: ClusterConfig) -> Rules:
     """Return the effective rules of a configuration.
 
     Raises:
-        ConfigurationError: If the configuration does not enable votequorum, or votequorum rejects it.
+        ConfigurationError: See `check`.
     """
     if not config.provider:
         raise ConfigurationError("votequorum is not enabled", remedy=f"set quorum.provider: {PROVIDER}")
-    return effective_rules(config)
+    rules = effective_rules(config)
+    if rules.config.last_man_standing and config.last_man_standing_window < MIN_WINDOW_MS:
+        raise ConfigurationError(
+            f"a last_man_standing_window of {config.last_man_standing_window} ms can expire before quorum is "
+            f"decided, so that an isolated node may stay quorate; windows below {MIN_WINDOW_MS} ms cannot be "
+            "checked",
+            remedy="remove it to get the default of 10000 ms",
+        )
+    return rules
 
 
 def _seconds_until(deadline: float) -> float:
