@@ -1,6 +1,7 @@
 """`serve` under nohup or sudo, and as a background job."""
 
 import contextlib
+import io
 import os
 import pty
 import shutil
@@ -12,7 +13,7 @@ import pytest
 from harness.waiting import DEADLINE, eventually
 from tests.cli.command import COMMAND, ENVIRONMENT, run_cli
 from votequorum_ipc._process.procfs import descendants_of
-from votequorum_ipc.cli.serve.line_input import LineInput
+from votequorum_ipc.cli.serve.line_input import MAX_LINE_LENGTH, LineInput
 
 
 async def test_write_only_input_is_empty(monkeypatch):
@@ -20,6 +21,18 @@ async def test_write_only_input_is_empty(monkeypatch):
     with os.fdopen(os.open(os.devnull, os.O_WRONLY)) as stdin:
         monkeypatch.setattr("sys.stdin", stdin)
         assert await LineInput(None).next_line() == ""
+
+
+async def test_longest_line_is_read(monkeypatch):
+    line = "x" * MAX_LINE_LENGTH + "\n"
+    monkeypatch.setattr("sys.stdin", io.StringIO(line))
+    assert await LineInput(None).next_line() == line
+
+
+def test_long_line_ends_serve():
+    result = run_cli("serve", "--prefix", f"long-{os.getpid()}", typed="x" * (MAX_LINE_LENGTH + 1))
+    assert result.returncode == 1
+    assert "longer than 65536 characters" in result.stderr
 
 
 async def test_closed_terminal_is_empty(monkeypatch):

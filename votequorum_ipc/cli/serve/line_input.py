@@ -19,6 +19,11 @@ from typing import Final
 import click
 import trio
 
+from ...errors import TooBig
+
+MAX_LINE_LENGTH: Final = 65536
+"""Maximum length of an input line in characters, without its newline."""
+
 PROMPT: Final = "> "
 _HISTORY_LENGTH: Final = 1000
 _FOREGROUND_POLL_INTERVAL: Final = 0.25
@@ -40,19 +45,26 @@ class LineInput:
         self._is_reading = False
 
     async def next_line(self) -> str:
-        """Return the next line including its newline, or "" at end of file."""
+        """Return the next line including its newline, or "" at end of file.
+
+        Raises:
+            TooBig: If the line is longer than `MAX_LINE_LENGTH`.
+        """
         while _is_background_job():  # noqa: ASYNC110 - a shell need not send a signal for `fg`
             await trio.sleep(_FOREGROUND_POLL_INTERVAL)
         self._is_reading = True
         try:
-            return await trio.to_thread.run_sync(self._read, abandon_on_cancel=True)
+            line = await trio.to_thread.run_sync(self._read, abandon_on_cancel=True)
         finally:
             self._is_reading = False
+        if len(line.removesuffix("\n")) > MAX_LINE_LENGTH:
+            raise TooBig(f"a line of the input is longer than {MAX_LINE_LENGTH} characters")
+        return line
 
     def _read(self) -> str:
         if self._readline is None:
             try:
-                return sys.stdin.readline()
+                return sys.stdin.readline(MAX_LINE_LENGTH + 1)
             except OSError as error:
                 # nohup opens stdin for writing only, and a background job can outlive its terminal.
                 if error.errno in (errno.EBADF, errno.EIO):
