@@ -85,7 +85,7 @@ class File(Config):
         lines += ["}", "quorum {", "provider: corosync_votequorum"]
         lines += _settings(self.quorum)
         if self.has_device:
-            lines += ["device {", "model: net", "votes: 1", "timeout: 300000", "}"]
+            lines += ["device {", "model: custom", "votes: 1", "timeout: 300000", "}"]
         if self.algorithm:
             lines += ["device {", "model: net"]
             if self.algorithm != "lms":

@@ -64,8 +64,8 @@ DEVICE = ("device {", "model: net", "votes: 1", "}")
             ["quorum.expected_votes"],
         ),
         (
-            conf(2, *DEVICE),
-            conf(2, *DEVICE[:-1], "net {", "tls: on", "}", "}"),
+            conf(2, *DEVICE[:-1], "net {", "host: q", "}", "}"),
+            conf(2, *DEVICE[:2], "net {", "host: q", "}", "}"),
             ["behavior of the quorum device"],
         ),
     ],

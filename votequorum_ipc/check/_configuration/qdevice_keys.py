@@ -1,7 +1,7 @@
 """Work out from a corosync.conf which algorithm corosync-qdevice uses, or why it fails to start.
 
 If corosync-qdevice fails to start, corosync still runs, but it never receives the device's vote. If a
-`device` section has no `net` section, we assume that it belongs to a custom device program.
+file has any model other than `net`, we assume that it belongs to a custom device program.
 
 The checks follow qdevice-instance.c, qdevice-net-instance.c and qdevice-net-algo-ffsplit.c in
 corosync-qdevice 3.0.3.
@@ -38,9 +38,9 @@ _WIDEST_TIMER_LIMITS: Final = (250, MAX_UINT32)
 
 def device_kind(config: ClusterConfig) -> DeviceKind | None:
     """Return how corosync-qdevice votes, or None if the configuration does not use corosync-qdevice."""
-    net = _net_settings(config)
-    if not net:
+    if not _uses_corosync_qdevice(config):
         return None
+    net = _net_settings(config)
     if startup_error(config) or parse_address(net["host"]) is None:
         return DeviceKind.NONE
     return DeviceKind(net.get("algorithm", "ffsplit"))
@@ -63,9 +63,14 @@ def startup_error(config: ClusterConfig) -> str | None:
 
     Return None if it would start, or if the configuration doesn't use corosync-qdevice.
     """
+    if not _uses_corosync_qdevice(config):
+        return None
     net = _net_settings(config)
     if not net:
-        return None
+        return (
+            "the device has no net section; add one with the host of corosync-qnetd, or, for another device "
+            "program, set a model other than net"
+        )
     return (
         _connection_error(net, config)
         or _option_error(net)
@@ -112,9 +117,15 @@ def unchecked_device_settings(config: ClusterConfig) -> list[str]:
     return ["the quorum device's heuristics, which can make it vote for a different partition"]
 
 
+def _uses_corosync_qdevice(config: ClusterConfig) -> bool:
+    # A `DeviceConfig` that isn't from a file stands for any device, although its default model is "net".
+    is_from_file = "quorum.device.model" in config.file_keys
+    return is_from_file and config.device is not None and config.device.model == "net"
+
+
 def _net_settings(config: ClusterConfig) -> dict[str, str]:
     """Return the keys of the `net` section, or an empty dict if corosync-qdevice is not configured."""
-    if config.device is None or config.device.model != "net":
+    if not _uses_corosync_qdevice(config):
         return {}
     return _section(config, "net")
 
