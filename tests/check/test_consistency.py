@@ -63,11 +63,7 @@ DEVICE = ("device {", "model: net", "votes: 1", "}")
             conf(4, "expected_votes: 3", *DEVICE),
             ["quorum.expected_votes"],
         ),
-        (
-            conf(2, *DEVICE[:-1], "net {", "host: q", "}", "}"),
-            conf(2, *DEVICE[:2], "net {", "host: q", "}", "}"),
-            ["behavior of the quorum device"],
-        ),
+        (conf(2, *DEVICE), conf(2, *DEVICE[:-1], "net {", "tls: on", "}", "}"), []),
     ],
 )
 def test_files_must_start_alike(first: str, second: str, what: list[str]) -> None:

@@ -15,7 +15,6 @@ from typing import Final
 
 from ...cluster.corosync_conf import CorosyncConf
 from .descriptions import format_nodeids
-from .qdevice_keys import device_kind
 from .quorum_calculator import HealthyCluster
 from .settings import canonical_address, differing_keys, effective_settings
 
@@ -95,11 +94,6 @@ def _compare_startup(files: Mapping[str, CorosyncConf]) -> Iterator[Difference]:
         "nodes that can never join",
         {name: format_nodeids(sorted(conf.absent)) or "none" for name, conf in files.items()},
         "corosync cannot run on these nodes with that file; check the file alone for the reason",
-    )
-    yield Difference(
-        "behavior of the quorum device",
-        {name: str(device_kind(conf.cluster) or "custom") for name, conf in files.items()},
-        "corosync-qdevice cannot run with some of the files; check each file alone for the reason",
     )
 
 
