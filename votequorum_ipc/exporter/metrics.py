@@ -165,6 +165,7 @@ def samples(overview: Overview, errors: Mapping[str, int]) -> Iterator[Sample]:
     if overview.reported is not None:
         yield from _status_samples(overview.reported)
         checks = configuration_warnings(overview.reported, overview.config_versions, overview.reload_refused)
+        checks |= overview.setting_warnings
         for warning, message in checks.items():
             # Without the node list, the absence of a warning means nothing.
             if message or "cmap" not in overview.errors:

@@ -17,6 +17,7 @@ from .._util.pickling import has_added_fields
 from ..errors import BeingDecided, CsError, CsErrorCode, NotSupported, Timeout, TryAgain
 from ..ipc import sibling
 from ..types import ClusterStatus, ConfiguredNode, Link, QuorumView
+from ._config.setting_warnings import SETTING_KEYS, setting_warnings
 from .explain import is_failure
 from .follow import open_follower
 from .links import Statistics, read_links, read_statistics
@@ -86,6 +87,9 @@ class Overview:
     reload_refused: bool | None = None
     """Whether corosync has recorded that it refused this node's last reload. This is read together with
     `config_versions`, and is None if they were not read."""
+    setting_warnings: Mapping[str, str] = field(default_factory=dict)
+    """Maps the name of each check of the settings to a message, which is empty if the check passed. The
+    settings are read together with `config_versions`."""
 
     @property
     def unanswered(self) -> list[str]:
@@ -225,8 +229,9 @@ class _Reading:
         links, statistics = await self.links_and_statistics(nodes)
         versions = None
         reload_refused = None
+        warnings: dict[str, str] = {}
         if with_versions and view.status is not None and "cmap" not in self.errors:
-            versions, reload_refused = await self._configuration_state(view.status)
+            versions, reload_refused, warnings = await self._configuration_state(view.status)
         return Overview(
             view.reported,
             links,
@@ -236,6 +241,7 @@ class _Reading:
             view,
             config_versions=versions,
             reload_refused=reload_refused,
+            setting_warnings=warnings,
         )
 
     async def links_and_statistics(
@@ -256,21 +262,22 @@ class _Reading:
             return None, statistics
         return links_with_statistics, statistics
 
-    async def _configuration_state(self, status: ClusterStatus) -> tuple[dict[int, int] | None, bool | None]:
-        """Return the `config_version` of each member, and whether this node refused its last reload.
-
-        Both are None if they can't be read.
-        """
+    async def _configuration_state(
+        self, status: ClusterStatus
+    ) -> tuple[dict[int, int] | None, bool | None, dict[str, str]]:
+        """Return `config_versions`, `reload_refused` and `setting_warnings` for an `Overview`."""
         keys = {f"runtime.members.{each.node_id}.config_version": each.node_id for each in status.members}
-        names = [*keys, _RELOAD_STATUS, _RELOAD_UNFINISHED]
+        names = [*keys, _RELOAD_STATUS, _RELOAD_UNFINISHED, *SETTING_KEYS]
         query = self._services.configuration.call(lambda cmap: cmap.get_all(names))
         values = await self._attempt("versions", query, max(self._deadline - current_time(), 0))
         if values is None:
-            return None, None
-        reload_status = values.pop(_RELOAD_STATUS, CsErrorCode.OK)
-        reload_unfinished = values.pop(_RELOAD_UNFINISHED, 0) == 1
-        versions = {keys[key]: version for key, version in values.items() if isinstance(version, int)}
-        return versions, reload_unfinished or reload_status != CsErrorCode.OK
+            return None, None, {}
+        reload_status = values.get(_RELOAD_STATUS, CsErrorCode.OK)
+        reload_refused = values.get(_RELOAD_UNFINISHED) == 1 or reload_status != CsErrorCode.OK
+        versions = {
+            keys[key]: value for key, value in values.items() if key in keys and isinstance(value, int)
+        }
+        return versions, reload_refused, setting_warnings(values, status.info)
 
     async def _attempt(self, source: str, query: Awaitable[T], timeout: float) -> T | None:
         started_at = current_time()

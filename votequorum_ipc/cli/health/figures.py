@@ -162,6 +162,7 @@ def _token_losses(overview: Overview) -> Figure:
 
 def _configuration(overview: Overview, status: ClusterStatus, off: set[str]) -> Figure:
     checks = configuration_warnings(status, overview.config_versions, overview.reload_refused)
+    checks |= overview.setting_warnings
     warnings = [warning for warning in checks.values() if warning]
     known = set(status.names.values()) | set(map(str, status.names))
     for name in sorted(off - known):
