@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import re
+import socket
 import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import cast
 
 import pytest
+from click.testing import CliRunner
 
 from harness.backends import LOOPS_IMPORTED, WATCH_IMPORTS
 from harness.cluster import Cluster
@@ -20,11 +23,12 @@ from harness.waiting import eventually
 from tests.against_corosync.heartbeats import FastHeartbeats
 from tests.conftest import StartCluster, StartDaemon
 from tests.exporter.scraping import Scrape, parsed, value
-from votequorum_ipc import ClusterStatus, Cmap, QuorumType, RingId
+from votequorum_ipc import Cfg, ClusterStatus, Cmap, NodeStatus, QuorumType, RingId
+from votequorum_ipc.cli.app import app
 from votequorum_ipc.cli.common import tables
 from votequorum_ipc.node.explain import connectivity_remarks
 from votequorum_ipc.node.links import Statistics, read_statistics
-from votequorum_ipc.testing import simulated_cluster_in_thread
+from votequorum_ipc.testing import ClusterConfig, NodeConfig, simulated_cluster_in_thread
 from votequorum_ipc.types import ConfiguredNode, Link, LinkStatistics, LinkStatus, Member
 
 from .command import ENVIRONMENT, Line, Monitor, run_cli, status, votequorum_ipc
@@ -64,6 +68,37 @@ def test_dead_link_has_no_latency() -> None:
         [link] = json.loads(run_cli("links", "--json", "--address", cluster.address(1)).stdout)["links"]
     assert " ms" not in text
     assert (link["latency_ave"], link["latency_max"]) == (None, 500_000)
+
+
+def test_link_that_knet_lacks_is_down(monkeypatch: pytest.MonkeyPatch) -> None:
+    query = Cfg.node_status_get_all
+
+    async def without_second_link(cfg: Cfg, node_ids: list[int]) -> list[NodeStatus]:
+        [node] = cast(list[NodeStatus], await query(cfg, node_ids))
+        first, _second, unused, *_ = node.link_status
+        return [node._replace(link_status=(first, *[unused] * 7))]
+
+    monkeypatch.setattr(Cfg, "node_status_get_all", without_second_link)
+    nodes = tuple(NodeConfig(node, addresses=(f"192.0.2.{node}", f"198.51.100.{node}")) for node in (1, 2))
+    with simulated_cluster_in_thread(config=ClusterConfig(nodes)) as cluster:
+        address = ["--address", cluster.address(1)]
+        result = CliRunner().invoke(app, ["links", "--json", *address])
+        others = [CliRunner().invoke(app, [name, *address]) for name in ("status", "health")]
+    working, absent = json.loads(result.stdout)["links"]
+    assert (result.exit_code, working["connected"]) == (2, True)
+    assert (absent["link"], absent["connected"], absent["remote"]) == (1, False, "198.51.100.2")
+    assert all("link 1 is configured, but corosync has not created it" in each.stdout for each in others)
+
+
+@pytest.mark.extended
+def test_sctp_link_without_sctp_is_down(start_cluster: StartCluster) -> None:
+    with contextlib.suppress(OSError):
+        socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_SCTP).close()
+        pytest.skip("the kernel has SCTP")
+    interface = [("linknumber", 1), ("knet_transport", "sctp")]
+    pair = start_cluster(Config(nodes=PAIR.nodes, knet=True, totem={"interface": interface}))
+    code, shown = links(pair[1], True, False)
+    assert (code, shown[1]["remote"]) == (2, "198.51.100.2")
 
 
 def test_knet_link_status_matches_corosync_tools(start_cluster: StartCluster) -> None:

@@ -4,6 +4,9 @@ We get the links from cfg, and their statistics from cmap. corosync sends no not
 compare successive results. If a link went down and recovered between two polls, we notice because its down
 count has increased. We treat a link as connected only if it can carry data. This is stricter than knet's own
 flag, which only shows that heartbeats get through.
+
+If knet can't create a link, as for SCTP on a kernel without it, corosync logs an error and runs without the
+link. cfg then omits it, so we add it from the node list, as a link that is neither enabled nor connected.
 """
 
 from __future__ import annotations
@@ -27,6 +30,7 @@ from ..types import (
     TotemStatistics,
     Value,
 )
+from ._config.nodelist import ADDRESS_FIELDS
 from .services import Services
 
 _MAX_SCHEDULING_MISSES: Final = 10
@@ -51,7 +55,7 @@ _HASH_SIZES: Final = {"md5": 16, "sha1": 20, "sha256": 32, "sha384": 48, "sha512
 _SAFE_MTU: Final = 482
 """An MTU that is large enough to carry data, regardless of the crypto settings."""
 
-
+_TRANSPORT_KEY: Final = "totem.transport"
 _ENCRYPTED_PACKETS_KEY: Final = "stats.knet.handle.tx_crypt_packets"
 
 
@@ -93,6 +97,10 @@ async def read_links(services: Services, nodes: Sequence[ConfiguredNode]) -> tup
     if any(_is_too_small(link, _SAFE_MTU) for node in statuses for link in node.link_status):
         minimum = await _read_minimum_mtu(services)
 
+    absent: dict[tuple[int, int], str] = {}
+    if statuses and services.node_list_error is None:
+        absent = await services.configuration.call(lambda cmap: _absent_links(cmap, statuses, len(nodes)))
+
     links = []
     for node in statuses:
         for number, link in enumerate(node.link_status):
@@ -100,7 +108,38 @@ async def read_links(services: Services, nodes: Sequence[ConfiguredNode]) -> tup
                 too_small = _is_too_small(link, minimum)
                 status = _normalize(link, carries_data=node.reachable and not too_small)
                 links.append(Link(node.nodeid, number, status, None, too_small=too_small))
+            elif address := absent.get((node.nodeid, number)):
+                links.append(Link(node.nodeid, number, link._replace(dst_ipaddr=address), None))
     return tuple(links)
+
+
+async def _absent_links(
+    configuration: Cmap, statuses: Sequence[NodeStatus], node_count: int
+) -> dict[tuple[int, int], str]:
+    """If knet lacks a configured link to any node, map each node id and that link's number to an address."""
+    # corosync requires the same link numbers on all nodes, so the first node's keys are usually enough.
+    first_keys = [f"nodelist.node.0.{field}" for field in ADDRESS_FIELDS]
+    values = await configuration.get_all([_TRANSPORT_KEY, *first_keys])
+    if values.get(_TRANSPORT_KEY, "knet") != "knet":
+        return {}
+    numbers = []
+    for number, key in enumerate(first_keys):
+        if key in values and not all(node.link_status[number].enabled for node in statuses):
+            numbers.append(number)
+    if not numbers:
+        return {}
+
+    prefixes = [f"nodelist.node.{position}." for position in range(node_count)]
+    fields = ["nodeid", *(ADDRESS_FIELDS[number] for number in numbers)]
+    values = await configuration.get_all([prefix + field for prefix in prefixes for field in fields])
+    addresses = {}
+    for prefix in prefixes:
+        node_id = values.get(f"{prefix}nodeid")
+        for number in numbers:
+            address = values.get(prefix + ADDRESS_FIELDS[number])
+            if isinstance(node_id, int) and isinstance(address, str):
+                addresses[node_id, number] = address
+    return addresses
 
 
 async def _query_nodes(cfg: Cfg, nodes: Sequence[ConfiguredNode]) -> list[NodeStatus]:
