@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from unittest import mock
 
 import pytest
 from click.testing import CliRunner
@@ -12,7 +13,13 @@ from votequorum_ipc.cli.health import FIGURES, Health, HealthState, command, jud
 from votequorum_ipc.errors import Access, InvalidParam, Library, NotSupported, Security, TryAgain
 from votequorum_ipc.node.explain import LEASE_CONFLICT
 from votequorum_ipc.node.overview import Overview, observe_once
-from votequorum_ipc.testing import ClusterConfig, DeviceConfig, NodeConfig, simulated_cluster
+from votequorum_ipc.testing import (
+    ClusterConfig,
+    DeviceConfig,
+    NodeConfig,
+    simulated_cluster,
+    simulated_cluster_in_thread,
+)
 from votequorum_ipc.types import InfoFlags
 
 FAILURE = Library("connection lost")
@@ -40,6 +47,16 @@ def health_of(overview, **options):
 
 
 # --- Links and statistics ---
+
+
+@pytest.mark.parametrize(("retransmits", "state"), [(0, HealthState.OK), (1, HealthState.WARNING)])
+def test_delivery_is_tested_after_retransmits(retransmits, state, monkeypatch):
+    monkeypatch.setattr("votequorum_ipc.cli.health.is_stalled", mock.AsyncMock(return_value=True))
+    with simulated_cluster_in_thread(3) as cluster:
+        cluster.set_statistic(1, "stats.srp.mcast_retx", retransmits)
+        result = CliRunner().invoke(command, ["--address", cluster.address(1)])
+    assert result.exit_code == state
+    assert ("the ring delivers no messages" in result.stdout) == bool(retransmits)
 
 
 @pytest.mark.parametrize("off", ["node3", "3"])

@@ -82,6 +82,8 @@ class Overview:
     device_seconds: float = 0.0
     """How much longer corosync may wait for the quorum device before it decides quorum, in seconds. This is 0
     if corosync isn't waiting for the device."""
+    is_stalled: bool = field(default=False, kw_only=True)
+    """Whether the ring has failed to deliver a message in time. Only `health` tests this."""
     config_versions: Mapping[int, int] | None = None
     """The `totem.config_version` of each member, which is 0 if unset. None if the versions were not read."""
     reload_refused: bool | None = None

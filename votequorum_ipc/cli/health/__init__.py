@@ -7,13 +7,17 @@ errors and internal errors are reported as UNKNOWN.
 from __future__ import annotations
 
 import sys
+from contextlib import aclosing
 from dataclasses import replace
 from typing import Any, NoReturn
 
 import click
 
+from ..._runtime.backend import current_time, move_on_after
 from ...errors import CsError
+from ...node._following.delivery import is_stalled
 from ...node.overview import Overview, observe_once
+from ...node.services import Services
 from ..common import options, print_json_result, printable, run_without_loop, timeout_option
 from .figures import FIGURES as FIGURES
 from .ranges import allows
@@ -118,7 +122,8 @@ def command(
 
     The state is CRITICAL if there is no quorum, and UNKNOWN if the quorum state cannot be determined. It is
     WARNING if one more failure would cause a loss of quorum, a node is missing, a link is down, the links
-    disagree with the membership, the quorum device is not voting, or the configuration looks wrong.
+    disagree with the membership, the ring delivers no messages, the quorum device is not voting, or the
+    configuration looks wrong.
 
     Exit status: 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN.
     """
@@ -144,7 +149,15 @@ def _note_unused_thresholds(health: Health, option: str, ranges: dict[str, str])
 
 
 async def _read_overview(address: str | None, timeout: float) -> Overview:
+    deadline = current_time() + timeout
     try:
-        return await observe_once(address, timeout, with_versions=True)
+        overview = await observe_once(address, timeout, with_versions=True)
     except CsError as error:
         return Overview(None, errors={"quorum": error})
+    # A join involves every node, so we spare a ring that has never had to retransmit.
+    totem = overview.statistics and overview.statistics.totem
+    if overview.status is not None and totem and totem.mcast_retx:
+        async with aclosing(Services(address)) as services:
+            with move_on_after(deadline - current_time()):
+                return replace(overview, is_stalled=await is_stalled(services, totem.mcast_retx))
+    return overview

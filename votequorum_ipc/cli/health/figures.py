@@ -34,6 +34,11 @@ FIGURES: Final[Mapping[str, str]] = {
 UNITS: Final = {"latency": "ms", "token_losses": "c"}
 """Units in the performance data. "c" marks a counter."""
 
+_STALLED: Final = (
+    "the ring delivers no messages, so programs that use cpg are blocked: look for a switch port that drops "
+    "large packets"
+)
+
 
 class Figure(NamedTuple):
     """The measured value of one metric."""
@@ -145,6 +150,8 @@ def _link_figures(overview: Overview, status: ClusterStatus, off_ids: Collection
         yield Figure("links_down", count, f"not connected: {', '.join(down)}")
     if links:
         remarks = connectivity_remarks(status, links)
+        if overview.is_stalled:
+            remarks.append(_STALLED)
         yield Figure("connectivity", len(remarks), "; ".join(remarks))
     elif may_have_links and is_failure(overview.errors.get("cfg")):
         yield Figure("connectivity", None, "")
