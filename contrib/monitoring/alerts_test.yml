@@ -130,6 +130,20 @@ tests:
               description: &device It is stopped or hung, cannot reach qnetd or its storage, or votes no. Check its log on that node.
           - exp_labels: {severity: warning, job: d, instance: g}
             exp_annotations: {summary: the quorum device is not casting a vote for g, description: *device}
+  - name: a device on standby, and one that cannot reach its store
+    interval: 15s
+    input_series:
+      - {series: 'ha_cluster_corosync_device_voting{job="c", instance="a"}', values: '1x20'}
+      - {series: 'ha_cluster_corosync_device_voting{job="c", instance="b"}', values: '0x20'}
+      - {series: 'ha_cluster_corosync_device_voting{job="c", instance="d"}', values: '0x20'}
+      - {series: 'ha_cluster_corosync_device_failing{job="c", instance="b"}', values: '0x20'}
+      - {series: 'ha_cluster_corosync_device_failing{job="c", instance="d"}', values: '1x20'}
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: QuorumDeviceNotVoting
+        exp_alerts:
+          - exp_labels: {severity: warning, job: c, instance: d}
+            exp_annotations: {summary: the quorum device is not casting a vote for d, description: *device}
   - name: a link of a member is down, and so are those of a node that has left
     interval: 15s
     input_series:

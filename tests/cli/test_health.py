@@ -6,6 +6,7 @@ import json
 import re
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 
 import pytest
 import trio
@@ -21,12 +22,15 @@ from votequorum_ipc.cli.health import FIGURES, HealthState, judged
 from votequorum_ipc.cli.health.ranges import allows
 from votequorum_ipc.cli.health.verdict import _figure_state
 from votequorum_ipc.node.overview import Observer
+from votequorum_ipc.qdevice.record import Ballot, open_recorder
+from votequorum_ipc.qdevice.run import DECISION_FAILED, SAID_NO, STORE_HUNG
 from votequorum_ipc.testing import (
     ClusterConfig,
     DeviceConfig,
     NodeConfig,
     SimulatedCluster,
     simulated_cluster,
+    simulated_cluster_in_thread,
 )
 
 from . import quorumtool
@@ -368,3 +372,16 @@ def test_outage_names_no_unused_threshold(unused_address: str) -> None:
     result = CliRunner().invoke(app, ["health", "-c", "votes=1:", "--address", unused_address])
     assert result.exit_code == 3
     assert "no effect" not in result.output
+
+
+@pytest.mark.parametrize(("reason", "state"), [(DECISION_FAILED, 1), (STORE_HUNG, 1), (SAID_NO, 0)])
+def test_failing_device_is_not_on_standby(reason: str, state: int, tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setenv("RUNTIME_DIRECTORY", str(tmp_path))
+    with simulated_cluster_in_thread(nodes=2, device=DeviceConfig()) as cluster:
+        cluster.qdevice(1, False, name="disk")
+        cluster.qdevice(2, True, name="disk")
+        with open_recorder(tmp_path, "disk", cluster.address(1)) as record:
+            record(Ballot(False, reason))
+            result = CliRunner().invoke(app, ["health", "--address", cluster.address(1)])
+    assert result.exit_code == state, result.stdout
+    assert (reason in result.stdout) == bool(state)

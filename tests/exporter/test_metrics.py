@@ -10,6 +10,8 @@ from votequorum_ipc import Cmap, Library
 from votequorum_ipc.cluster import ClusterConfig, NodeConfig
 from votequorum_ipc.exporter.serving import Poller
 from votequorum_ipc.node.overview import Observer
+from votequorum_ipc.qdevice.record import Ballot, open_recorder
+from votequorum_ipc.qdevice.run import DECISION_FAILED, SAID_NO
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster
 
 from .scraping import parsed, value
@@ -56,6 +58,19 @@ async def test_live_device_need_not_vote(autojump_clock):
         cluster.qdevice(1, vote=False)
         scrape = await scrape_of(cluster)
     assert (value(scrape, "device_alive"), value(scrape, "device_voting")) == (1, 0)
+
+
+async def test_failing_device_is_exported(autojump_clock, tmp_path, monkeypatch):
+    """The exporter's user has no runtime directory that it shares with the device."""
+    monkeypatch.setattr("votequorum_ipc.qdevice.failure.SYSTEM_DIRECTORY", tmp_path)
+    async with simulated_cluster(2, device=DeviceConfig()) as cluster:
+        cluster.qdevice(1, vote=False, name="disk")
+        assert value(await scrape_of(cluster), "device_failing") is None
+        with open_recorder(tmp_path, "disk", cluster.address(1)) as record:
+            record(Ballot(False, SAID_NO))
+            assert value(await scrape_of(cluster), "device_failing") == 0
+            record(Ballot(False, DECISION_FAILED))
+            assert value(await scrape_of(cluster), "device_failing") == 1
 
 
 async def test_no_device_samples_without_device(autojump_clock, cluster):

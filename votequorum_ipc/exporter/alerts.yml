@@ -91,6 +91,8 @@ groups:
         expr: |
           ha_cluster_corosync_device_alive == 0
           or
+          ha_cluster_corosync_device_failing == 1
+          or
           (
             ha_cluster_corosync_device_voting == 0
             unless on (job) (

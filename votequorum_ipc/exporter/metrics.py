@@ -107,6 +107,11 @@ METRICS: Final = (
         "Whether the quorum device on this node has polled corosync within the device timeout",
     ),
     Metric("corosync_device_voting", "Whether the quorum device's votes count on this node"),
+    Metric(
+        "corosync_device_failing",
+        "Whether the quorum device on this node failed to decide, as a `Lease` does without its store. "
+        "Omitted if the device has no readable state file",
+    ),
     Metric("corosync_configuration_warning", "Whether a configuration problem was detected", ("warning",)),
     Metric(
         "corosync_configuration_checksum",
@@ -172,6 +177,8 @@ def samples(overview: Overview, errors: Mapping[str, int]) -> Iterator[Sample]:
                 yield "corosync_configuration_warning", (warning,), bool(message)
         if overview.links is not None:
             yield from _ring_samples(overview.reported, overview.links)
+    if overview.device_failure is not None:
+        yield "corosync_device_failing", (), bool(overview.device_failure)
     names = overview.reported.names if overview.reported else {}
     for link in overview.links or ():
         labels = (str(link.node_id), names.get(link.node_id, ""), str(link.number))

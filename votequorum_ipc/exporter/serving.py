@@ -22,6 +22,7 @@ from prometheus_client import CollectorRegistry, MetricsHandler, write_to_textfi
 
 from ..errors import CsError
 from ..node.overview import Observer, Overview
+from ..qdevice.failure import with_device_failure
 from .certificates import Certificates
 from .collector import CorosyncCollector
 
@@ -71,7 +72,8 @@ class Poller:
         async with self._lock:
             if self._polled_at < called_at:
                 started_at = trio.current_time()
-                self._latest = await self._observer.read()
+                overview = await self._observer.read()
+                self._latest = with_device_failure(overview, self._observer.watcher.services.address)
                 self._polled_at = started_at
                 self._report_quorum_error(self._latest.errors.get("quorum"))
             return self._latest

@@ -82,8 +82,6 @@ class Overview:
     device_seconds: float = 0.0
     """How much longer corosync may wait for the quorum device before it decides quorum, in seconds. This is 0
     if corosync isn't waiting for the device."""
-    is_stalled: bool = field(default=False, kw_only=True)
-    """Whether the ring has failed to deliver a message in time. Only `health` tests this."""
     config_versions: Mapping[int, int] | None = None
     """The `totem.config_version` of each member, which is 0 if unset. None if the versions were not read."""
     reload_refused: bool | None = None
@@ -92,6 +90,11 @@ class Overview:
     setting_warnings: Mapping[str, str] = field(default_factory=dict)
     """Maps the name of each check of the settings to a message, which is empty if the check passed. The
     settings are read together with `config_versions`."""
+    is_stalled: bool = False
+    """Whether the ring has failed to deliver a message in time. Only `health` tests this."""
+    device_failure: str | None = None
+    """Why this node's quorum device could not make its last decision, "" if it could, or None if unknown.
+    `qdevice.failure` fills this in."""
 
     @property
     def unanswered(self) -> list[str]:

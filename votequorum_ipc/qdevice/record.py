@@ -34,6 +34,9 @@ _MAX_FILE_SIZE: Final = 65536
 _MAX_REASON_LENGTH: Final = 4096
 _MAX_FILENAME_PREFIX: Final = 64
 
+SYSTEM_DIRECTORY: Final = Path("/run/votequorum-ipc")
+"""The default state directory for root and for our systemd units."""
+
 # From asm-generic/fcntl.h. The fcntl module lacks these if Python was built against glibc before 2.20.
 _F_OFD_GETLK: Final = 36
 _F_OFD_SETLK: Final = 37
@@ -80,7 +83,7 @@ def runtime_directory() -> Path | None:
     if service_directory:
         return Path(service_directory)
     if os.geteuid() == 0:
-        return Path("/run/votequorum-ipc")
+        return SYSTEM_DIRECTORY
     user_directory = os.environ.get("XDG_RUNTIME_DIR")
     if user_directory:
         return Path(user_directory) / "votequorum-ipc"

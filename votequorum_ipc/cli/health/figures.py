@@ -71,7 +71,7 @@ def figures_of(overview: Overview, status: ClusterStatus, off: Collection[str] =
     yield Figure("votes", votes, f"{votes} votes are present")
     yield from _margin(status, list_was_read)
     yield _missing(status, off_ids, list_was_read)
-    yield from _device_votes(status)
+    yield from _device_votes(status, overview.device_failure)
     yield from _link_figures(overview, status, off_ids)
     yield _token_losses(overview)
     if list_was_read:
@@ -122,9 +122,12 @@ def _margin(status: ClusterStatus, list_was_read: bool) -> Iterator[Figure]:
         yield Figure("margin", 0, "quorum depends on the quorum device")
 
 
-def _device_votes(status: ClusterStatus) -> Iterator[Figure]:
+def _device_votes(status: ClusterStatus, failure: str | None) -> Iterator[Figure]:
     info = status.info
     if info is None or not info.qdevice_votes:
+        return
+    if failure:
+        yield Figure("device_votes", 0, f"the quorum device cannot vote on this node: {failure}")
         return
     alive_without_vote = (
         InfoFlags.QDEVICE_ALIVE in info.flags and InfoFlags.QDEVICE_CAST_VOTE not in info.flags

@@ -1,0 +1,33 @@
+"""Finds out whether this node's quorum device is unable to decide.
+
+A device whose vote callback fails keeps polling, and votes no. To corosync, a `Lease` without its store
+therefore looks like a healthy device on standby. Only the device's state file has the reason.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+from dataclasses import replace
+
+from ..addresses import Address
+from ..node.overview import Overview
+from .record import SYSTEM_DIRECTORY, read_record, runtime_directory
+from .run import DECISION_FAILED, STORE_HUNG
+
+
+def with_device_failure(overview: Overview, address: Address) -> Overview:
+    """Fill in `Overview.device_failure`, if the device's state file is in a default directory."""
+    if overview.reported is None or overview.reported.info is None:
+        return overview
+    name = overview.reported.info.qdevice_name
+    if not name or isinstance(address, socket.socket):
+        return overview
+    if address is not None:
+        address = os.fspath(address)
+    # A monitoring agent usually runs as another user than the device, with another runtime directory.
+    for directory in (runtime_directory(), SYSTEM_DIRECTORY):
+        if directory is not None and (ballot := read_record(directory, name, address)):
+            failure = ballot.reason if ballot.reason.startswith((DECISION_FAILED, STORE_HUNG)) else ""
+            return replace(overview, device_failure=failure)
+    return overview
