@@ -108,13 +108,41 @@ async def set_up(
     return Setup(service, sock, servers[-1], response)
 
 
-async def _wait_for_response(sock: socket.socket) -> None:
-    def is_missing() -> bool:
-        return not new_poller([sock.fileno()]).poll(0)
+async def wait_for_timers(service: str, address: str | os.PathLike[str] | None) -> None:
+    """Wait until the server has run the timers that had expired before this call.
 
+    libqb's loop serves requests ahead of timers, so a response doesn't show that. However, it accepts
+    connections from the same queue as it runs timers, one connection per iteration. Our first connection may
+    get into that queue before the timers do, but the second one can't. We send no handshake, so the server
+    closes both without allocating anything or logging an error.
+
+    Sources: `qb_loop_run` in libqb's lib/loop.c, and `qb_ipcs_us_publish` in lib/ipc_setup.c.
+
+    Raises:
+        TryAgain: The server's listen backlog is full.
+        CsError: Connecting failed for another reason.
+    """
+    first, _ = _open(service, address)
+    _close(first)
+    second, _ = _open(service, address)
+    try:
+        second.shutdown(socket.SHUT_WR)
+        # In a slow event loop, the server is done by the next turn, and waiting would take another one.
+        await current().let_others_run()
+        if not _is_readable(second):
+            await _wait_for_response(second)
+    finally:
+        _close(second)
+
+
+def _is_readable(sock: socket.socket) -> bool:
+    return bool(new_poller([sock.fileno()]).poll(0))
+
+
+async def _wait_for_response(sock: socket.socket) -> None:
     wait = functools.partial(current().wait_readable, sock)
     if is_silence_limited():
-        await wait_for_daemon(is_missing, wait)
+        await wait_for_daemon(lambda: not _is_readable(sock), wait)
     else:
         await wait()
 

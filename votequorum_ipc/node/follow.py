@@ -34,6 +34,7 @@ from ..votequorum import Votequorum
 from ._config.failover_times import FailoverTimes
 from ._following.consistency import Resent, votes_support_quorum
 from ._following.notifications import Announced
+from ._following.overdue_timers import OverdueTimers
 from ._following.pending_decision import CONFIRM_INTERVAL, PendingDecision, tracked_pending
 from ._following.results import RETRY_DELAY, Decided, PollResult, Retry, Undecided
 from ._following.ring_check import RingCheck
@@ -73,6 +74,7 @@ class Follower:
         self.services = services
         self.ring_check = RingCheck(services)
         self._subscriptions = Subscriptions(services, on_close=self.ring_check.aclose)
+        self._timers = OverdueTimers(services)
         self._record = record
         self._pending = pending or PendingDecision()
         self._confirm_interval = math.inf if pending is None else CONFIRM_INTERVAL
@@ -282,9 +284,14 @@ class Follower:
         statistics = self.services.statistics.current
         status = await self._query()
         self._is_deferring = False
+        self._timers.on_response()
         # The statistics come last, so that they show a pause that has interrupted the query.
+        if not await self._timers.wait(self.failover.token):
+            return Retry.LATE
         checked_at = steady_time()
-        if not await self.ring_check.is_intact(self._announced.ring_id, self.failover):
+        is_intact = await self.ring_check.is_intact(self._announced.ring_id, self.failover)
+        self._timers.on_response()
+        if not is_intact:
             return None
         if self.services.statistics.current is not statistics and self._subscriptions.quorum is not None:
             # The next ring may have formed since the query. corosync serves the statistics on a new
@@ -355,6 +362,7 @@ class Follower:
         quorate = None
         if self._subscriptions.quorum is not None:
             quorate = await self._subscriptions.quorum.getquorate()
+            self._timers.on_response()
         if votequorum is None:
             if self.drain() or quorate != self._announced.quorate:
                 return None

@@ -3,7 +3,8 @@
 If corosync doesn't run for longer than the token timeout, the other nodes may form a ring without it. When it
 resumes, it still reports its old ring and quorum decision. The token age doesn't reveal that, because a token
 that was waiting in the socket resets it. However, corosync 3.0.4 and later record the pause in
-`stats.schedmiss`, so we can detect it even if no client was connected at the time.
+`stats.schedmiss`, so we can detect it even if no client was connected at the time. That record appears a
+moment after the pause; see `overdue_timers`.
 
 After a pause, we trust the ring again as soon as one of these holds:
 

@@ -1,0 +1,60 @@
+"""Makes sure that corosync has recorded a pause before we read its statistics.
+
+corosync updates the token age and its record of pauses in timers. After a pause, it serves several requests
+before those timers run, so its statistics still show a healthy ring. The number of requests depends on the
+number of expired timers, and the time on how much CPU time corosync gets, so neither is a reliable bound.
+
+Only a pause that is longer than the token timeout matters (see `pauses`). Such a pause must lie between two
+responses that are equally far apart, so a follower that queries regularly has nothing to wait for.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from ..._runtime.backend import steady_time
+from ...errors import CsError, TryAgain
+from ...ipc import sibling
+from ...ipc.handshake import wait_for_timers
+from ..services import Services
+
+_MAX_ATTEMPTS: Final = 3
+
+
+class OverdueTimers:
+    """Tracks whether one corosync process may have been paused since it last ran its timers."""
+
+    def __init__(self, services: Services) -> None:
+        self._services = services
+        self._responded_at = steady_time()
+        self._longest_gap = 0.0
+        """The longest time between two responses since the last `wait`, in seconds."""
+
+    def on_response(self) -> None:
+        """Record that corosync has just responded. Omitting a response can only cause a needless wait."""
+        now = steady_time()
+        self._longest_gap = max(self._longest_gap, now - self._responded_at)
+        self._responded_at = now
+
+    async def wait(self, token_timeout: float) -> bool:
+        """Let corosync record any pause. Return False if every attempt took long enough to hide another one.
+
+        Raises:
+            TryAgain: If the daemon is busy.
+        """
+        if self._services.statistics.current is None:
+            return True  # corosync runs its timers before it accepts the connection for the statistics.
+        attempts = 0
+        while self._longest_gap > token_timeout:
+            if attempts == _MAX_ATTEMPTS:
+                return False
+            attempts += 1
+            try:
+                await wait_for_timers("cmap", sibling(self._services.address, "cmap"))
+            except TryAgain:
+                raise
+            except CsError:
+                break  # As when the statistics are unavailable, we have to assume that there was no pause.
+            self._longest_gap = 0.0
+            self.on_response()
+        return True
