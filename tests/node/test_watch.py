@@ -98,11 +98,9 @@ def test_only_quorate_state_is_truthy() -> None:
 
 
 @pytest.mark.parametrize("state", QuorumState)
-def test_using_view_as_bool_emits_warning(state: QuorumState) -> None:
-    """A view is true in every state."""
-    with pytest.warns(RuntimeWarning, match="view.state") as caught:
-        assert QuorumView(state, 0.0, None, (), 0, None)
-    assert caught[0].filename == __file__
+def test_view_has_no_truth_value(state: QuorumState) -> None:
+    with pytest.raises(TypeError, match=r"view\.quorate"):
+        bool(QuorumView(state, 0.0, None, (), 0, None))
 
 
 # --- with a real daemon ---

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import enum
-import warnings
 from dataclasses import dataclass, field
 
 from .._util.pickling import has_added_fields
@@ -161,8 +160,7 @@ class QuorumState(enum.Enum):
 class QuorumView:
     """An immutable snapshot of quorum on one node, with the changes that led to it.
 
-    Check `view.quorate` or `view.state`, not the view itself. Every view is truthy, even without quorum, so
-    using a view as a bool emits a `RuntimeWarning`.
+    Check `view.quorate` or `view.state`. Using the view itself as a bool raises `TypeError`.
 
     Attributes:
         state: Whether this node's partition has quorum.
@@ -194,13 +192,7 @@ class QuorumView:
     reason: str | None = field(default=None, compare=False, repr=False)
 
     def __bool__(self) -> bool:
-        # Views have to be truthy, because existing programs write `if view and not view.state`.
-        warnings.warn(
-            "a QuorumView is always truthy, even without quorum; test `view.state` or `view is not None`",
-            RuntimeWarning,
-            stacklevel=2,
-        )
-        return True
+        raise TypeError("a QuorumView has no truth value; test `view.quorate` or `view is not None`")
 
     def __str__(self) -> str:
         """Return a one-line summary such as "quorate: 3 of 3 votes, nodes 1, 2, 3"."""
