@@ -329,7 +329,7 @@ async def test_state_is_unknown_without_quorum_provider(
     """Such a daemon reports that it is quorate, which only `require_provider=False` accepts."""
     daemon = start_daemon(Config(nodes=(Node(1), Node(2), Node(3)), provider=None))
     with daemon.namespace():
-        assert (await cluster_status()).quorate
+        assert (await cluster_status(require_provider=False)).quorate
         async with watch_quorum(patience=DEADLINE) as watcher:
             view = await anext(watcher)
             assert (view.state, view.status, type(view.error)) == (UNKNOWN, None, NotExist)

@@ -165,7 +165,7 @@ class StatusActor:
         status = None
         with trio.move_on_after(self.program.patience):
             try:
-                status = await cluster_status(self.world.address(self.program.node))
+                status = await cluster_status(self.world.address(self.program.node), require_provider=False)
             except CsError as error:
                 self.world.log(f"{self.program.name}: {type(error).__name__}")
                 return None

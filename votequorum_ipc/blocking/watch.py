@@ -25,21 +25,25 @@ from ..types import ClusterStatus, QuorumView
 
 
 def cluster_status(
-    address: Address = None, *, server_uids: Collection[int] | None = None, timeout: float | None = None
+    address: Address = None,
+    *,
+    require_provider: bool = True,
+    server_uids: Collection[int] | None = None,
+    timeout: float | None = None,
 ) -> ClusterStatus:
     """Connect, read this node's view of the cluster, and disconnect.
 
-    See `votequorum_ipc.cluster_status` for `address`, `server_uids` and the other possible errors.
+    See `votequorum_ipc.cluster_status` for the other arguments and errors.
 
     Raises:
         Timeout: If the call takes longer than `timeout` seconds. If corosync reports that a quorum decision
             is pending, the message lists the possible causes.
     """
+    query = partial(async_cluster_status, address, require_provider=require_provider, server_uids=server_uids)
     if timeout is None or timeout == math.inf:
-        return run_blocking(async_cluster_status(address, server_uids=server_uids))
+        return run_blocking(query())
     with track_pending() as pending:
-        query = async_cluster_status(address, server_uids=server_uids)
-        return run_blocking(query, timeout, None, partial(_no_status, pending))
+        return run_blocking(query(), timeout, None, partial(_no_status, pending))
 
 
 def _no_status(pending: PendingDecision, timeout: float, _: str) -> Timeout:

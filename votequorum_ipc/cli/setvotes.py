@@ -70,7 +70,7 @@ async def _resolve_node(node: int | str, address: str | None) -> int:
     """
     if isinstance(node, int):
         return node
-    status = await cluster_status(address)
+    status = await cluster_status(address, require_provider=False)
     matches = [configured for configured in status.configured if configured.name == node]
     if not matches:
         matches = [each for each in status.configured if not each.name and each.address == node]

@@ -29,7 +29,7 @@ from .._runtime.backend_protocol import Event
 from .._runtime.silence import move_on_after_silence
 from ..errors import BeingDecided, CsError, Library, NotExist, QueueFull, TryAgain
 from ..ipc import Address, wait_for_any
-from ..types import Change, ClusterStatus, NodeInfo, NodelistNotification, QuorumNotification
+from ..types import Change, ClusterStatus, NodeInfo, NodelistNotification, QuorumNotification, QuorumType
 from ..votequorum import Votequorum
 from ._config.failover_times import FailoverTimes
 from ._following.consistency import Resent, votes_support_quorum
@@ -39,7 +39,7 @@ from ._following.pending_decision import CONFIRM_INTERVAL, PendingDecision, trac
 from ._following.results import RETRY_DELAY, Decided, PollResult, Retry, Undecided
 from ._following.ring_check import RingCheck
 from ._following.subscriptions import Subscriptions
-from .explain import why_undecided
+from .explain import NO_PROVIDER, why_undecided
 from .services import ATTEMPT_TIMEOUTS, Services
 
 _TOKEN_POLL_INTERVAL: Final = 0.2
@@ -445,7 +445,7 @@ async def open_follower(
 
 
 async def cluster_status(
-    address: Address = None, *, server_uids: Collection[int] | None = None
+    address: Address = None, *, require_provider: bool = True, server_uids: Collection[int] | None = None
 ) -> ClusterStatus:
     """Connect, read this node's view of the cluster, and disconnect.
 
@@ -456,14 +456,20 @@ async def cluster_status(
         address: None for the local corosync. If the address contains "{service}" or ends with a service name,
             we derive the addresses of all the services from it. Any other address is used for votequorum
             only.
+        require_provider: If False, also return the status of a daemon without a quorum provider. Such a
+            daemon always claims to be quorate.
         server_uids: The user ids that the server may run as; see `votequorum_ipc.ipc.connect`.
 
     Raises:
         Library: If the daemon is not running, or exits during the call.
         Access: If this user is not allowed to connect.
         Security: If the server is running as an untrusted user.
+        NotExist: If the daemon has no quorum provider, and `require_provider` is True.
         TryAgain: If the daemon is temporarily unable to respond. If the token stays lost for about ten
             seconds, this is the subclass `BeingDecided`.
     """
     async with open_follower(address, server_uids, tracks_reloads=False) as follower:
-        return await follower.read()
+        status = await follower.read()
+    if require_provider and status.quorum_type is QuorumType.FREE:
+        raise NotExist(NO_PROVIDER)
+    return status
