@@ -226,6 +226,21 @@ async def test_setvotes_changes_one_node(cluster):
     assert [info.node_votes for info in await vq.getinfo_all([1, 2, 3])] == [1, 1, 2]
 
 
+async def test_setvotes_0_needs_a_device(cluster):
+    vq = await cluster.connect(2)
+    before = await vq.getinfo()
+    with pytest.raises(InvalidParam, match="pass its id, 2"):
+        await vq.setvotes(0, 2)
+    assert await vq.getinfo() == before
+
+
+async def test_setvotes_0_changes_the_device():
+    async with simulated_cluster(3, device=DeviceConfig(votes=1)) as cluster:
+        vq = await cluster.connect(2)
+        await vq.setvotes(0, 2)
+        assert (await vq.getinfo()).qdevice_votes == 2
+
+
 @both_transports
 async def test_vote_changes_are_visible_on_other_nodes(cluster):
     one, two = await cluster.connect(1), await cluster.connect(2)

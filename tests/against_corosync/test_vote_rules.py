@@ -25,6 +25,7 @@ from votequorum_ipc import (
     Votequorum,
 )
 from votequorum_ipc.daemon import Simulation
+from votequorum_ipc.wire.votequorum import SETVOTES
 
 Running = tuple[Cluster | Simulation, list[Votequorum]]
 Start = Callable[[Config], contextlib.AbstractAsyncContextManager[Running]]
@@ -87,7 +88,7 @@ async def deliver_multicasts(vq: Votequorum) -> None:
 async def test_setvotes_0_ends_quorum_everywhere(start: Start) -> None:
     """Node 0 is the device on every member, although this cluster has no device."""
     async with start(Config(nodes=TWO_NODES)) as (_, handles):
-        await handles[0].setvotes(0, 2)
+        await handles[0].connection.request(SETVOTES.encode(nodeid=0, votes=2))
         for vq in handles:
             info = await info_when(vq, lambda info: info.quorum == 3)
             assert (info.qdevice_votes, info.node_votes, info.quorate) == (2, 1, False)
