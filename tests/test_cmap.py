@@ -250,12 +250,25 @@ async def test_track_add_selects_changes(cmap):
     assert [event.change for event in delivered(cmap)] == [TrackType.DELETE]
 
 
-@pytest.mark.parametrize(("prefix", "keys"), [("example.", ["example.a"]), ("", ["other.b", "example.a"])])
-async def test_track_add_with_prefix(cmap, prefix, keys):
+@pytest.mark.parametrize("prefix", ["example.", "e"])
+async def test_track_add_with_prefix(cmap, prefix):
     await cmap.track_add(prefix, TrackType.ADD | TrackType.PREFIX)
     await cmap.set("other.b", "x")
     await cmap.set("example.a", "x")
-    assert [event.key for event in delivered(cmap)] == keys
+    assert [event.key for event in delivered(cmap)] == ["example.a"]
+
+
+async def test_track_add_needs_a_change(cmap):
+    with pytest.raises(InvalidParam, match="ADD, MODIFY or DELETE"):
+        await cmap.track_add("example.", TrackType.PREFIX)
+
+
+@pytest.mark.parametrize("prefix", ["quorum.", "q", ""])
+async def test_quorum_prefix_cannot_be_tracked(cmap, stats, prefix):
+    with pytest.raises(NotSupported, match="can crash corosync"):
+        await cmap.track_add(prefix, ALL | TrackType.PREFIX)
+    await cmap.track_add("quorum.device.", ALL | TrackType.PREFIX)
+    await stats.track_add(prefix, ALL | TrackType.PREFIX)
 
 
 async def test_event_names_its_tracker(cmap):

@@ -110,7 +110,7 @@ def write(key: str, value: Any, kind: ValueType) -> Step:
 WRITES: Scenario = [
     lambda session: session.cmap.track_add("example.", ALL_CHANGES | TrackType.PREFIX),
     lambda session: session.cmap.track_add("example.one", TrackType.MODIFY),
-    lambda session: session.cmap.track_add("", ALL_CHANGES | TrackType.PREFIX),
+    lambda session: session.cmap.track_add("e", ALL_CHANGES | TrackType.PREFIX),
     lambda session: session.cmap.track_add("example.one", ALL_CHANGES),
     lambda session: session.cmap.track_add("example.o", ALL_CHANGES | TrackType.PREFIX),
     lambda session: session.cmap.track_add("example.one", TrackType.MODIFY | TrackType.PREFIX),

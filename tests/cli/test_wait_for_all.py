@@ -109,19 +109,9 @@ async def test_cancel_hint_needs_no_device(device_on):
     assert ("restoring-quorum.md" in line) == (device_on is not None)
 
 
-@pytest.mark.parametrize(
-    ("arguments", "warns"),
-    [
-        (["--prefix", "totem.", "quorum."], True),
-        (["--prefix", "--json", "q"], True),
-        (["--prefix", ""], True),
-        (["--prefix", "quorum.device."], False),
-        (["--prefix", "--map", "stats", ""], False),
-        (["quorum."], False),
-    ],
-    ids=str,
-)
-def test_cmap_track_warns_about_prefix(tmp_path, arguments, warns):
-    result = run_cli("cmap", "track", *arguments, "--address", f"{tmp_path}/{{service}}")
+def test_cmap_track_refuses_quorum_prefix(threaded_cluster):
+    result = run_cli(
+        "cmap", "track", "--prefix", "totem.", "quorum.", "--address", threaded_cluster.address(1)
+    )
     assert result.returncode == 1
-    assert ("can crash corosync" in result.stderr) == warns
+    assert "can crash corosync" in result.stderr

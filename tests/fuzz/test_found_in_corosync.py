@@ -226,8 +226,10 @@ async def test_corrupt_ring_buffer_crashes_corosync(start_daemon: StartDaemon, l
 async def test_tracker_during_cancelled_wait(under_valgrind, start_daemon, key, changes, is_harmful):
     daemon = start_daemon(Config())
     with daemon.namespace():
-        async with Cmap.initialize() as handle:
-            await handle.track_add(key, changes)
+        async with connect("cmap") as connection:
+            await connection.request(
+                cmap.TRACK_ADD.encode(key_name=key, track_type=changes, track_inst_handle=1)
+            )
             for _ in range(2):  # The first command creates the key, and the second modifies it.
                 daemon.run(["corosync-cmapctl", "-s", "quorum.cancel_wait_for_all", "u8", "1"])
     assert bool(memory_faults(daemon)) == is_harmful

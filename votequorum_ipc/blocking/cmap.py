@@ -153,9 +153,6 @@ class Cmap(Handle[KeyChange]):
 
         Another task or thread can receive the tracker's first event before this call returns its number.
 
-        While a client tracks the prefix `quorum.`, or a shorter one that covers it, setting
-        `quorum.cancel_wait_for_all` can crash corosync. Track single keys or longer prefixes instead.
-
         corosync leaks about 40 bytes for each tracker that still exists when its client disconnects.
 
         Args:
@@ -166,10 +163,11 @@ class Cmap(Handle[KeyChange]):
             The tracker's number, which appears in `KeyChange.track` and can be passed to `track_delete`.
 
         Raises:
-            InvalidParam: `changes` is invalid.
+            InvalidParam: `changes` is invalid, or has none of ADD, MODIFY and DELETE.
             NotSupported: `key` is a prefix in the statistics map, and `changes` doesn't include both ADD and
-                DELETE. For such prefixes, corosync only reports added and deleted keys. Also raised for a
-                statistic that is a string (`stats.ipcs.*.procname`), because tracking it can crash corosync.
+                DELETE. For such prefixes, corosync only reports added and deleted keys. Also raised for
+                trackers that can crash corosync: of a string statistic (`stats.ipcs.*.procname`), and of the
+                prefix `quorum.` or a shorter one that covers it.
         """
         return self._run(self._handle.track_add(key, changes), timeout)
 

@@ -27,7 +27,6 @@ from .common import (
     exit_with_error,
     fail,
     options,
-    print_error,
     print_json_result,
     print_result,
     printable,
@@ -297,11 +296,6 @@ def track_keys(
         kinds &= ~TrackType.PREFIX
     elif map_name == "stats":
         kinds &= ~TrackType.MODIFY
-    elif any("quorum.".startswith(key) for key in keys):
-        print_error(
-            "warning: while this command tracks all 'quorum.' keys, setting quorum.cancel_wait_for_all (as "
-            "'pcs quorum unblock' does) can crash corosync; track single keys or a longer prefix instead"
-        )
 
     async def track() -> None:
         async with Cmap.initialize(map=map_name, address=sibling(address, "cmap")) as cmap:
