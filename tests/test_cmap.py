@@ -168,10 +168,9 @@ def test_get_all_generator_may_use_handle(threaded_cluster):
         assert cmap.get_all(keys) == {"totem.cluster_name": "simulated"}
 
 
-async def test_get_all_warns_about_string(cmap):
-    with pytest.warns(UserWarning, match=r"\['totem.version'\]") as caught:
-        assert await cmap.get_all("totem.version") == {}
-    assert caught[0].filename == __file__
+async def test_get_all_rejects_string(cmap):
+    with pytest.raises(InvalidParam, match=r"\['totem.version'\]"):
+        await cmap.get_all("totem.version")
 
 
 async def test_get_or_none(cmap):

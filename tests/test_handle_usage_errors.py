@@ -12,7 +12,6 @@ from votequorum_ipc import (
     Cfg,
     Cmap,
     InvalidParam,
-    NodelistNotification,
     Quorum,
     TrackFlags,
     TryAgain,
@@ -41,9 +40,8 @@ def test_forgotten_await_raises_helpful_error(unused_address: str) -> None:
 @all_backends()
 async def test_wrong_argument_type_gets_a_helpful_message(any_shm_daemon: AnyDaemon) -> None:
     async with Votequorum.initialize() as handle:
-        with pytest.warns(UserWarning, match=r"trackstart\(flags=TrackFlags\.CHANGES\)"):
+        with pytest.raises(InvalidParam, match=r"trackstart\(flags=TrackFlags\.CHANGES\)"):
             await handle.trackstart(TrackFlags.CHANGES)
-        assert isinstance(await anext(handle.events()), NodelistNotification)
         with pytest.raises(InvalidParam, match="name must be a str, got 5"):
             await handle.qdevice_register(5)  # type: ignore[arg-type]
         assert (await handle.getinfo()).node_id == 1

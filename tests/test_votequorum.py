@@ -286,9 +286,9 @@ async def test_trackstart_flags_select_events(cluster, flags, memberships):
     assert [event.members for event in nodelists] == memberships
 
 
-async def test_trackstart_warns_of_flags_as_context(cluster):
+async def test_trackstart_rejects_flags_as_context(cluster):
     vq = await cluster.connect(2)
-    with pytest.warns(UserWarning, match="the first argument is the context"):
+    with pytest.raises(InvalidParam, match="the first argument is the context"):
         await vq.trackstart(TrackFlags.CURRENT)
 
 

@@ -87,10 +87,7 @@ class Cmap(Handle[KeyChange]):
         return self._run(self._handle.items(prefix), timeout)
 
     def get_all(self, keys: Iterable[str], *, timeout: float | None = None) -> dict[str, Value]:
-        """Read several keys in one batch. Keys that do not exist are omitted from the result.
-
-        A bare string causes a warning, because each of its characters counts as a key.
-        """
+        """Read several keys in one batch. Keys that do not exist are omitted from the result."""
         return self._run(self._handle.get_all(self._evaluated(keys)), timeout)
 
     def get_or_none(self, key: str, *, timeout: float | None = None) -> Value | None:

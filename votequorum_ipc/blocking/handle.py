@@ -116,6 +116,8 @@ class Handle(Generic[EventT]):
     def __iter__(self) -> _EventIterator[EventT]:
         return self.events()
 
+    __contains__ = None  # otherwise, `"key" in cmap` would iterate, and discard events forever
+
     def events(self, *, timeout: float | None = None) -> _EventIterator[EventT]:
         """Return an endless iterator over the events, in order. `for event in handle` is equivalent.
 
