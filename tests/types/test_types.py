@@ -37,6 +37,16 @@ def test_ring_id_str_matches_corosync() -> None:
     assert str(RingId(1, 0xA4)) == "1.a4"
 
 
+def test_newer_ring_is_greater() -> None:
+    old, new = RingId(2, 13), RingId(1, 17)
+    assert [old < new, old <= new, old > new, old >= new] == [True, True, False, False]
+
+
+def test_ring_id_is_not_ordered_with_none() -> None:
+    with pytest.raises(TypeError, match="not supported between"):
+        max([RingId(1, 4), None])  # type: ignore[type-var]
+
+
 UNKNOWN_FLAGS = range(1 << 20, 1 << 32, (1 << 32) // 999)
 """A thousand values, each with bits that have no name."""
 

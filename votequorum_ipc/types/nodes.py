@@ -10,7 +10,8 @@ from .enumerations import InfoFlags, NodeState
 class RingId(NamedTuple):
     """Identifies one membership of the cluster.
 
-    `str()` formats both fields in hexadecimal, as corosync does: "1.a4".
+    `str()` formats both fields in hexadecimal, as corosync does: "1.a4". Ring ids are ordered by `seq`, so of
+    two rings that one node has seen, the newer one is greater.
 
     Attributes:
         nodeid: The id of the ring's representative (a uint32).
@@ -27,6 +28,28 @@ class RingId(NamedTuple):
 
     def __str__(self) -> str:
         return f"{self.nodeid:x}.{self.seq:x}"
+
+    # A tuple would compare `nodeid` first, which falls whenever a node with a lower id joins.
+
+    def __lt__(self, other: object) -> bool:
+        if not isinstance(other, tuple):
+            return NotImplemented
+        return self[::-1] < other[::-1]
+
+    def __le__(self, other: object) -> bool:
+        if not isinstance(other, tuple):
+            return NotImplemented
+        return self[::-1] <= other[::-1]
+
+    def __gt__(self, other: object) -> bool:
+        if not isinstance(other, tuple):
+            return NotImplemented
+        return self[::-1] > other[::-1]
+
+    def __ge__(self, other: object) -> bool:
+        if not isinstance(other, tuple):
+            return NotImplemented
+        return self[::-1] >= other[::-1]
 
 
 class Node(NamedTuple):

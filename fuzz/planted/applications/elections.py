@@ -70,7 +70,7 @@ async def ring_order(app: Instance) -> None:
                     if not isinstance(event, QuorumV1Notification):
                         continue
                     if app.has_bug:
-                        is_outdated = event.ring_id < latest
+                        is_outdated = tuple(event.ring_id) < tuple(latest)
                     else:
                         is_outdated = event.ring_id.seq < latest.seq
                     if not is_outdated:
