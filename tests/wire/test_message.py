@@ -88,6 +88,23 @@ def test_parsed_node_list_entry_has_nodeid_attribute():
     assert votequorum.QUORUM_NOTIFICATION.construct.parse(raw).node_list[0].nodeid == 7
 
 
+@pytest.mark.parametrize("members", [[], [1, 2], [1, 2, 3, 4]])
+def test_edited_message_is_measured_again(members):
+    layout = quorum.NOTIFICATION
+    message = layout.construct.parse(layout.encode(quorate=1, ring_seq=2, view_list=[1, 2, 3]))
+    message.view_list = members
+    assert layout.construct.build(message) == layout.encode(quorate=1, ring_seq=2, view_list=members)
+
+
+def test_edited_size_and_count_are_kept():
+    layout = quorum.NOTIFICATION
+    fields = {"quorate": 1, "ring_seq": 2, "view_list": [1, 2, 3]}
+    message = layout.construct.parse(layout.encode(**fields))
+    message.size += 1
+    message.view_list_entries = 9
+    assert layout.construct.build(message) == layout.encode(**fields, size=61, view_list_entries=9)
+
+
 @pytest.mark.parametrize("service", wire.SERVICES)
 def test_parser_identifies_recorded_messages(service):
     """`from_client` and `from_server` each find the layout of every message in their direction."""
