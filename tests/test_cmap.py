@@ -242,6 +242,14 @@ async def test_track_add_reports_each_change(cmap):
     assert [event.type for event in events] == [ValueType.UINT8, ValueType.STRING, ValueType.STRING]
 
 
+async def test_closing_deletes_trackers(cluster, monkeypatch):
+    requests = record_requests(monkeypatch, CmapService, wire.TRACK_DELETE)
+    async with Cmap.initialize(address=cluster.address(1)) as cmap:
+        for key in ("example.a", "example.b"):
+            await cmap.track_add(key, ALL)
+    assert len(requests) == 2
+
+
 async def test_track_add_selects_changes(cmap):
     await cmap.track_add("example.key", TrackType.DELETE)
     await cmap.set("example.key", "x")

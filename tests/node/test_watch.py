@@ -539,8 +539,8 @@ async def test_membership_change_needs_few_requests(autojump_clock, monkeypatch:
         monkeypatch.setattr(Connection, "_new_call", counted)
         cluster.reform(1)
         view = await anext(watcher)
+        assert (len(view.members), requests) == (16, 16 + 9)
     assert [type(change) for change in view.changes] == [MembershipChanged]
-    assert (len(view.members), requests) == (16, 16 + 9)
 
 
 async def test_expected_votes_change_needs_few_requests(
@@ -563,8 +563,8 @@ async def test_expected_votes_change_needs_few_requests(
         monkeypatch.setattr(Connection, "_new_call", counted)
         await operator.setexpected(17)
         views = await until(watcher, lambda view: view.expected_votes == 17)
+        assert requests == 16 + 7
     assert [ExpectedVotesChanged(17) in view.changes for view in views] == [True]
-    assert requests == 16 + 7
 
 
 async def test_slow_consumer_receives_all_changes() -> None:

@@ -150,8 +150,6 @@ class Cmap(Handle[KeyChange]):
 
         Another task or thread can receive the tracker's first event before this call returns its number.
 
-        corosync leaks about 40 bytes for each tracker that still exists when its client disconnects.
-
         Args:
             key: The name of a key, or a prefix if `changes` includes PREFIX.
             changes: The kinds of change to report.

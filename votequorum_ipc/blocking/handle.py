@@ -58,11 +58,11 @@ class Handle(Generic[EventT]):
 
         Any `dispatch` call that is waiting in another thread returns. Other pending calls raise `BadHandle`.
         If another thread is busy encoding or decoding messages, the timeout starts once it has finished.
-        In a signal handler, the connection may stay open until the handler returns.
+        In a signal handler, the connection may stay open until the handler returns. A `Cmap` first deletes
+        its trackers, which can overrun the timeout by 30 ms.
 
         Raises:
-            Timeout: Only `Cpg` waits for corosync. Its pending messages may be lost or may still be
-                delivered.
+            Timeout: Only for a `Cpg`. Its pending messages may be lost or may still be delivered.
             BadHandle: The handle has already been finalized; the C libraries report the same error. It is
                 safe to call `finalize` inside a `with` block, though.
         """
