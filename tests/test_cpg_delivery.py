@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import ctypes
+import gc
 import math
+import subprocess
+import sys
+import warnings
 from unittest import mock
 
 import pytest
@@ -126,6 +130,45 @@ async def test_closing_cpg_raises_if_a_message_was_lost(daemon, monkeypatch):
             assert (await cpg.next_event()).left == {sender.member: CpgReason.PROCDOWN}
             await cpg.mcast(b"alive?")
             assert [await next_message(cpg), await next_message(cpg)] == [b"alive?", b"?evila"]
+
+
+UNCLOSED_SENDER = f"""
+from votequorum_ipc.blocking import Cpg
+from votequorum_ipc.ipc import lifetime
+lifetime._READ_TIMEOUT = {DEADLINE}
+cpg = Cpg.initialize()
+cpg.join("group")
+input("joined\\n")
+cpg.mcast(b"last")
+print("sent", flush=True)
+"""
+
+
+def test_exit_without_finalize_loses_no_message(shm_daemon):
+    command = [sys.executable, "-c", UNCLOSED_SENDER]
+    with blocking.Cpg.initialize() as receiver:
+        receiver.join("group")
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as sender:
+            assert sender.stdout.readline() == "joined\n"
+            with shm_daemon.frozen():
+                print(file=sender.stdin, flush=True)
+                assert sender.stdout.readline() == "sent\n"
+                with contextlib.suppress(subprocess.TimeoutExpired):
+                    sender.wait(0.3)
+        messages = (event for event in receiver.events(timeout=DEADLINE) if isinstance(event, CpgMessage))
+        assert next(messages).message == b"last"
+
+
+async def test_collected_handle_barely_blocks_loop():
+    async with simulated_cluster(1) as cluster:
+        cpg = await Cpg.initialize(address=cluster.address(1))
+        await cpg.join("group")
+        cluster.pause(1)
+        await cpg.mcast(b"last")
+        with mock.patch("time.sleep") as sleep, warnings.catch_warnings(action="ignore"):
+            del cpg
+            gc.collect()
+    assert 0 < sum(call.args[0] for call in sleep.call_args_list) < 0.05
 
 
 async def test_finalize_succeeds_with_full_event_queue(shm_daemon):

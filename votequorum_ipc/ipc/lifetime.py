@@ -9,6 +9,7 @@
 
 Closing never waits for a response. It only waits if the connection was lost: a daemon that is shutting down
 closes its connections a few milliseconds before it exits, and we must know whether to remove its files.
+A connection that the program hasn't closed also waits until the daemon has read its messages.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ import atexit
 import enum
 import sys
 import threading
+import time
 import warnings
 from collections.abc import Callable, Collection, Sequence
 from typing import Final
@@ -35,6 +37,12 @@ _EXIT_TIMEOUT: Final = 0.03
 """How long to wait for a daemon to exit after it has disconnected, in seconds. libqb waits equally long."""
 
 _EXIT_POLL_INTERVAL: Final = 0.005
+
+_READ_TIMEOUT: Final = 1.0
+"""How long a leaked connection waits for the daemon to read its last messages, in seconds."""
+
+_READ_TIMEOUT_IN_LOOP: Final = 0.03
+"""The limit when an async connection is garbage collected, because that wait blocks the event loop."""
 
 _FINALIZED: Final = "this handle was finalized"
 
@@ -210,7 +218,7 @@ class Lifetime:
         _open.discard(self)
         self.state = State.CLOSED
 
-    def close_leaked(self) -> None:
+    def close_leaked(self, *, at_exit: bool = False) -> None:
         """If the connection is open, emit a `ResourceWarning` and close it.
 
         The connection is closed even if a warnings filter turns the warning into an exception.
@@ -218,9 +226,20 @@ class Lifetime:
         notice_fork()
         try:
             if self.state is OPEN and not self._is_adopted:
+                may_block = at_exit or self._backend.name == "blocking"
+                self._wait_until_read(_READ_TIMEOUT if may_block else _READ_TIMEOUT_IN_LOOP)
                 warnings.warn(f"unclosed {self!r}", ResourceWarning, source=self, stacklevel=1)
         finally:
             self.close()
+
+    def _wait_until_read(self, timeout: float) -> None:
+        """Wait for messages that get no response, such as cpg's. libqb drops them if we disconnect first."""
+        for _ in range(round(timeout / _EXIT_POLL_INTERVAL)):
+            if self._exchange.error is not None or self._exchange.expects_response():
+                return
+            if self._resources.transport.server_has_read_requests():
+                return
+            time.sleep(_EXIT_POLL_INTERVAL)
 
     def close_copy(self) -> None:
         """Release the file descriptors and mappings that a forked child has inherited.
@@ -291,7 +310,7 @@ def _close_at_exit() -> None:
         if lifetime.is_shared_with(other_threads):
             continue
         try:
-            lifetime.close_leaked()
+            lifetime.close_leaked(at_exit=True)
         except ResourceWarning as warning:
             sys.excepthook(type(warning), warning, warning.__traceback__)
     lingering.finish_at_exit()
