@@ -1,5 +1,7 @@
 """A loop over a watcher learns the state, whatever `current` has returned in between."""
 
+from contextlib import aclosing
+
 import trio
 
 from harness.backends import all_backends, fail_after
@@ -34,6 +36,13 @@ async def test_async_for_starts_after_current(threaded_cluster):
             async for view in watcher:
                 assert (view.quorate, view.changes) == (True, ())
                 break
+
+
+async def test_closing_iterator_keeps_watcher_open():
+    async with simulated_cluster(3) as cluster, watch_quorum(cluster.address(1)) as watcher:
+        async with aclosing(aiter(watcher)) as views:
+            await anext(views)
+        assert (await watcher.current()).quorate
 
 
 async def test_loop_ends_alarm_of_current(autojump_clock):
