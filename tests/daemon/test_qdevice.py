@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from votequorum_ipc import Access, InfoFlags
+from votequorum_ipc import Access, Exist, InfoFlags
 from votequorum_ipc.daemon import Simulation
 from votequorum_ipc.testing import DeviceConfig, Latency, simulated_cluster
 
@@ -45,6 +45,14 @@ async def test_device_can_be_restarted_with_its_node() -> None:
         assert (await votequorum.getinfo()).total_votes == 2
         cluster.qdevice(1)
         assert (await votequorum.getinfo()).total_votes == 3
+
+
+async def test_running_device_cannot_be_renamed() -> None:
+    async with simulated_cluster(2, device=DeviceConfig(votes=1)) as cluster:
+        cluster.qdevice(1, name="first")
+        cluster.qdevice(1, False)
+        with pytest.raises(Exist, match="first"):
+            cluster.qdevice(1, name="second")
 
 
 async def test_unconfigured_quorum_device_is_rejected() -> None:

@@ -157,6 +157,25 @@ async def test_unknown_node_is_rejected(method):
             getattr(cluster, method)(9)
 
 
+def test_partition_accepts_iterator():
+    with simulated_cluster_in_thread(nodes=3) as cluster:
+        cluster.partition(map(int, ["1"]))
+        assert not cluster.has_quorum(1)
+
+
+def test_added_node_joins_unlisted_nodes():
+    with simulated_cluster_in_thread(nodes=3) as cluster:
+        cluster.partition({1})
+        cluster.reload(configuration(4))
+        cluster.up(4)
+        assert [cluster.has_quorum(node) for node in (1, 2, 3, 4)] == [False, True, True, True]
+
+
+def test_nodes_cannot_be_combined_with_config():
+    with pytest.raises(TypeError, match="nodes"), simulated_cluster_in_thread(5, config=configuration(3)):
+        pass
+
+
 def test_has_quorum_ignores_stale_daemon():
     """An isolated or hung node still believes that it is quorate."""
     with simulated_cluster_in_thread(5, detection_delay=True) as cluster:

@@ -264,8 +264,9 @@ class Cluster:
         """Like `partition`, but the `unreachable` pairs of nodes also have no working link."""
         self.check_groups(*groups)
         self._unreachable = unreachable
-        self._segment = dict.fromkeys(self.config.nodeids, len(groups))
-        for number, group in enumerate(groups):
+        # Segment 0 has the unlisted nodes, including those that a reload adds later.
+        self._segment = dict.fromkeys(self.config.nodeids, 0)
+        for number, group in enumerate(groups, 1):
             self._segment.update(dict.fromkeys(group, number))
         self._update_rings()
         return self._take_outputs()

@@ -11,7 +11,7 @@ import contextlib
 import itertools
 import os
 from collections.abc import AsyncIterator, Iterable, Iterator
-from typing import Any, Literal, TypedDict, Unpack
+from typing import Any, Final, Literal, TypedDict, Unpack
 
 import trio
 
@@ -27,6 +27,8 @@ from ..quorum import Quorum
 from ..types import TieBreaker, TransportName
 from ..votequorum import Votequorum
 from .arguments import check_arguments, check_expected_votes
+
+_DEFAULT_NODES: Final = 3
 
 _cluster_ids = itertools.count(1)
 
@@ -127,7 +129,7 @@ class SimulatedCluster(Simulation):
 
 @contextlib.asynccontextmanager
 async def simulated_cluster(
-    nodes: int | Iterable[int] = 3,
+    nodes: int | Iterable[int] | None = None,
     *,
     config: ClusterConfig | None = None,
     transport: TransportName = "shm",
@@ -142,7 +144,7 @@ async def simulated_cluster(
     and so waits forever unless it has a timeout. For blocking clients, use `simulated_cluster_in_thread`.
 
     Args:
-        nodes: The number of nodes, or their ids.
+        nodes: The number of nodes, or their ids. The default is three nodes.
         config: A complete configuration, to use instead of `nodes` and `options`.
         transport: The IPC transport, as in corosync's `system.qb_ipc_type`.
         access: Who may connect. The default is root and the current user.
@@ -156,7 +158,8 @@ async def simulated_cluster(
 
     Raises:
         ConfigurationError: If corosync would reject this configuration at startup.
-        TypeError: If an argument is unknown or has the wrong type, or both `config` and `options` are given.
+        TypeError: If an argument is unknown or has the wrong type, or `config` is combined with `nodes` or
+            `options`.
         RuntimeError: If the caller is not running under trio.
     """
     if current().name != "trio":
@@ -170,7 +173,9 @@ async def simulated_cluster(
         )
     check_arguments(config, transport, access, latency)
     if config is None:
-        config = configuration(nodes, options)
+        config = configuration(_DEFAULT_NODES if nodes is None else nodes, options)
+    elif nodes is not None:
+        raise TypeError("config cannot be combined with nodes, because it has its own node list")
     elif options:
         raise TypeError(f"config cannot be combined with {', '.join(options)}")
     check_expected_votes(config)
