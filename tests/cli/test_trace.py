@@ -117,6 +117,15 @@ def test_output_is_filtered_by_service_and_client():
     assert {(each["program"], each["service"]) for each in found} == {("pacemaker-attrd", "cpg")}
 
 
+@pytest.mark.parametrize("options", [["--changes"], ["--slow", "1"]])
+def test_filter_needs_corosync_service(tmp_path, options):
+    path = tmp_path / "file"
+    Recorder(path).close()
+    result = CliRunner().invoke(app, ["trace", "--read", str(path), "--service", "usbguard", *options])
+    assert result.exit_code
+    assert "only work with corosync's services" in result.output
+
+
 def test_slow_option_hides_fast_calls(tmp_path):
     path = record_calls(
         tmp_path / "file", [0.1, 0.5, 0.4, 1], response=votequorum.GETINFO_RESPONSE.encode(**RESPONSE)

@@ -145,6 +145,8 @@ def command(
         return
     if summary and as_json:
         raise click.UsageError("--summary cannot be combined with --json")
+    if (only_changes or slow is not None) and not set(service).issubset(KNOWN_SERVICES):
+        raise click.UsageError("--changes and --slow only work with corosync's services")
     if write and read and write.exists() and write.samefile(read):
         raise click.UsageError("--write and --read must not be the same file")
     if read:
