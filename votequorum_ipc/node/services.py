@@ -105,8 +105,8 @@ class Services:
         self.node_list_error: CsError | None = None
         """Why the `Follower` that uses these services has no connection to cmap, and so no node list."""
         self.tracks_reloads = True
-        """Whether that `Follower` keeps its cmap keys up to date. One-shot queries turn this off, because
-        corosync leaks memory for each tracker that still exists when its client disconnects."""
+        """Whether that `Follower` keeps its cmap keys up to date. One-shot queries turn this off, which saves
+        the requests that add and delete the trackers."""
         self.cfg = self._reconnecting("cfg", Cfg.initialize)
         self.configuration = self._reconnecting("cmap", Cmap.initialize)
         self.statistics = self._reconnecting("cmap", partial(Cmap.initialize, map="stats"))
