@@ -185,19 +185,26 @@ async def test_hung_store_ties_up_one_thread(autojump_clock, tmp_path, monkeypat
 
 @pytest.mark.parametrize("path", ["", Path()])
 @pytest.mark.parametrize("create", [Lease, LeaseDirectory])
-def test_empty_path_warns(create, path):
-    with pytest.warns(UserWarning, match="working directory"):
+def test_empty_path_is_rejected(create, path):
+    with pytest.raises(ValueError, match="empty path"):
         create(path)
 
 
-@pytest.mark.filterwarnings("error")
 @pytest.mark.parametrize("path", [".", "quorum", Path("/mnt/quorum")])
-def test_explicit_path_does_not_warn(path, caplog):
+def test_explicit_path_is_accepted(path):
     Lease(path)
-    assert not caplog.records
 
 
-@pytest.mark.filterwarnings("error")
-def test_empty_path_with_warnings_as_errors(caplog):
-    Lease(Path())
-    assert "working directory" in caplog.text
+async def test_mount_point_only_continues_a_lease(tmp_path, monkeypatch):
+    monkeypatch.setattr(Path, "is_mount", lambda path: path == tmp_path)
+    store = LeaseDirectory(tmp_path)
+    with pytest.raises(OSError, match="is a mount point"):
+        await store.write(1, b"first")
+    (tmp_path / "lease.1").write_bytes(b"first")
+    assert await store.write(2, b"second")
+
+
+async def test_symlink_to_mount_point_is_refused(tmp_path):
+    (tmp_path / "quorum").symlink_to("/proc")
+    with pytest.raises(OSError, match="is a mount point"):
+        await LeaseDirectory(tmp_path / "quorum").write(1, b"first")

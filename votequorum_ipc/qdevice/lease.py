@@ -123,6 +123,9 @@ class Lease:
             twice the device's polling interval. Whenever a renewal comes too late, a healthy holder can lose
             the lease, and the device then doesn't vote for `vote_life` seconds. `run_qdevice` logs a warning
             if `silence` is no longer than the interval.
+
+    Raises:
+        ValueError: `store` is an empty path.
     """
 
     def __init__(self, store: LeaseStore | str | os.PathLike[str], *, silence: float = 10.0) -> None:

@@ -10,7 +10,6 @@ import concurrent.futures
 import contextlib
 import errno
 import fcntl
-import logging
 import os
 import re
 import secrets
@@ -21,12 +20,9 @@ from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from .._runtime.backend import sleep
-from ..handle import warn
 from ..retry import Backoff
 
 T = TypeVar("T")
-
-_log = logging.getLogger(__name__)
 
 # The initial and maximum delays between checks on the thread that accesses the file system, in seconds.
 _INITIAL_POLL_DELAY: Final = 0.001
@@ -40,9 +36,8 @@ _READ_SIZE: Final = 4096
 class LeaseDirectory:
     """A `LeaseStore` that keeps records in a shared directory, as files `lease.1`, `lease.2` and so on.
 
-    The directory must already exist, below the file system's mount point. The mount point itself also exists
-    while nothing is mounted, so a node could take a lease of its own there. Each cluster needs its own
-    directory.
+    The directory must already exist, below the file system's mount point. No lease is created in the mount
+    point itself, which also exists while nothing is mounted. Each cluster needs its own directory.
 
     The file system must meet the requirements of `LeaseStore`, and support hard links. It must not depend on
     the quorum of this cluster, which rules out GFS2 and OCFS2. For NFS, use the mount options
@@ -50,11 +45,14 @@ class LeaseDirectory:
     seconds.
 
     Each operation runs in a worker thread, so that a hung file system does not block the event loop.
+
+    Raises:
+        ValueError: The path is empty. `Path(".")` counts as empty, because it equals `Path("")`.
     """
 
     def __init__(self, directory: str | os.PathLike[str]) -> None:
-        if directory in ("", Path()):  # Probably an unset variable. Path("") is the same as Path(".").
-            _warn_about_working_directory()
+        if directory in ("", Path()):  # Probably an unset variable.
+            raise ValueError("the lease directory is an empty path; pass the path of a shared directory")
         self._directory = Path(directory)
         self._thread = threading.Thread()
         self._result: concurrent.futures.Future[Any] = concurrent.futures.Future()
@@ -115,6 +113,11 @@ class LeaseDirectory:
         return None
 
     def _write(self, number: int, record: bytes) -> bool:
+        if number == 1 and self._directory.resolve().is_mount():
+            raise OSError(
+                f"{self._directory} is a mount point, so a node that hasn't mounted it could take a lease of "
+                "its own; create a directory below it, and use that on all nodes"
+            )
         dir_fd = os.open(self._directory, os.O_PATH | os.O_DIRECTORY)
         try:
             return self._add_record(number, record, dir_fd)
@@ -211,14 +214,3 @@ def _open_file(path: Path | str, flags: int, dir_fd: int | None = None) -> Itera
         yield fd
     finally:
         os.close(fd)
-
-
-def _warn_about_working_directory() -> None:
-    try:
-        warn(
-            "the lease directory is the working directory, so two partitions can be quorate unless all nodes "
-            "share it; pass the absolute path of a shared directory"
-        )
-    except UserWarning as warning:
-        # The directory may well be shared, so the device must start even under `-W error`.
-        _log.warning("%s", warning)
