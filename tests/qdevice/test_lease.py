@@ -321,7 +321,15 @@ async def test_unknown_format_raises(autojump_clock):
         await Lease(store)(view_of(1))
 
 
-@pytest.mark.parametrize("text", ["{", "{}", "[]"])
+async def test_large_record_raises(autojump_clock):
+    store = Store({1: b'{"format": 1, "holder": 1, "since": 1, "age": 0}'.ljust(4097)})
+    with pytest.raises(OSError, match="larger than 4096 bytes"):
+        await Lease(store)(view_of(1))
+
+
+@pytest.mark.parametrize(
+    "text", ["{", "{}", "[]", '{"format": 1, "holder": 1e999}', pytest.param("[" * 4000, id="nested")]
+)
 async def test_corrupt_lease_file_raises_os_error(tmp_path, text):
     (tmp_path / "lease.7").write_text(text)
     with pytest.raises(OSError, match="record 7 is invalid"):

@@ -12,6 +12,7 @@ import trio
 
 from harness.waiting import DEADLINE
 from votequorum_ipc.qdevice import Lease, LeaseDirectory
+from votequorum_ipc.qdevice.lease_directory import MAX_RECORD_SIZE
 
 real_open = os.open
 
@@ -54,12 +55,26 @@ def fail_call(monkeypatch, name, code, should_fail):
     return failures
 
 
-@pytest.mark.parametrize("size", [0, 61, 4096, 100_000])
-async def test_record_of_any_size(tmp_path, size):
+@pytest.mark.parametrize("size", [0, 61, MAX_RECORD_SIZE])
+async def test_record_within_limit(tmp_path, size):
     """Direct I/O would require whole blocks."""
     store = LeaseDirectory(tmp_path)
     assert await store.write(1, b"x" * size)
     assert await store.read() == (1, b"x" * size)
+
+
+async def test_large_record_is_not_written(tmp_path):
+    with pytest.raises(OSError, match="larger than 4096 bytes"):
+        await LeaseDirectory(tmp_path).write(1, b"x" * (MAX_RECORD_SIZE + 1))
+    assert not any(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize("size", [MAX_RECORD_SIZE + 1, 1 << 30])
+async def test_large_record_is_not_read(tmp_path, size):
+    with (tmp_path / "lease.1").open("wb") as sparse_file:
+        sparse_file.truncate(size)
+    with pytest.raises(OSError, match="larger than 4096 bytes"):
+        await LeaseDirectory(tmp_path).read()
 
 
 async def test_file_system_without_o_direct(tmp_path, monkeypatch):

@@ -22,7 +22,7 @@ from typing import Any, Final, Protocol
 from .._runtime.backend import steady_time
 from ..errors import Timeout
 from .device import View
-from .lease_directory import LeaseDirectory
+from .lease_directory import LeaseDirectory, check_record_size
 from .schedule import MAX_VOTE_AGE
 
 FORMAT: Final = 1
@@ -38,6 +38,7 @@ class LeaseStore(Protocol):
     All nodes must use the same store. It only needs to keep the most recent record, but writes must be
     durable: once the store has accepted a record, it must never revert to an older one. It must show a write
     to all nodes immediately, and must never accept writes on both sides of a partition of its own servers.
+    A `Lease` refuses a record of more than 4096 bytes.
 
     Each cluster needs its own store, such as a directory or a key. A record only names a node id, so the node
     with that id in another cluster would keep renewing the lease of a failed holder.
@@ -211,9 +212,10 @@ class Lease:
         if stored is None:
             return None
         number, data = stored
+        check_record_size(data)
         try:
             record = _Record.decode(number, data)
-        except (ValueError, KeyError, TypeError) as error:
+        except (ValueError, KeyError, TypeError, OverflowError, RecursionError) as error:
             raise OSError(f"lease record {number} is invalid: {error!r}") from None
         if self._latest is None or (record.holder, record.since) != (self._latest.holder, self._latest.since):
             self._acquired_at = steady_time() - record.age

@@ -30,7 +30,8 @@ _MAX_POLL_DELAY: Final = 0.1
 
 _FILE_NAME: Final = re.compile(r"lease\.(?P<number>\d{1,18})(?P<temporary>\.\w+)?")
 
-_READ_SIZE: Final = 4096
+MAX_RECORD_SIZE: Final = 4096
+"""Maximum size of a lease record, in bytes. A `Lease` writes fewer than 100."""
 
 
 class LeaseDirectory:
@@ -64,6 +65,7 @@ class LeaseDirectory:
 
     async def write(self, number: int, record: bytes) -> bool:
         """See `LeaseStore.write`."""
+        check_record_size(record)
         return await self._run_in_thread(partial(self._write, number, record))
 
     async def _run_in_thread(self, function: Callable[[], T]) -> T:
@@ -180,6 +182,12 @@ class LeaseDirectory:
         return OSError(error.errno, error.strerror, str(self._directory))
 
 
+def check_record_size(record: bytes) -> None:
+    """Raise `OSError` if a record exceeds `MAX_RECORD_SIZE`."""
+    if len(record) > MAX_RECORD_SIZE:
+        raise OSError(errno.EFBIG, f"the lease record is larger than {MAX_RECORD_SIZE} bytes")
+
+
 def _newest_number(files: Iterable[re.Match[str]]) -> int | None:
     return max((int(file["number"]) for file in files if not file["temporary"]), default=None)
 
@@ -187,8 +195,9 @@ def _newest_number(files: Iterable[re.Match[str]]) -> int | None:
 def _read_file(path: Path, extra_flags: int) -> bytes:
     data = b""
     with _open_file(path, os.O_RDONLY | extra_flags) as fd:
-        while chunk := os.read(fd, _READ_SIZE):
+        while chunk := os.read(fd, MAX_RECORD_SIZE):
             data += chunk
+            check_record_size(data)
     return data
 
 
