@@ -714,7 +714,7 @@ async def test_odd_vote_total_disables_tie_breaker(
     nodes = (Node(1), Node(2), Node(3))
     node = start_daemon(Config(nodes=nodes, quorum={"auto_tie_breaker": 1}, device=device(TIMEOUT)))
     async with watch(node) as (one,), devices(node, vote=lambda _: yes):
-        assert InfoFlags.AUTO_TIE_BREAKER not in (await one.until_flags(CAST)).flags
+        assert InfoFlags.AUTO_TIE_BREAKER not in (await one.until_flags(ALIVE)).flags
 
 
 @pytest.mark.parametrize("number", [1, 2, 2**31, 2**32 - 1])

@@ -1,4 +1,4 @@
-"""Tests when a `Lease` withholds its vote from a minority, and when a device warns about its votes."""
+"""Tests when a device withholds its vote from a partition, and when it warns about its votes."""
 
 from __future__ import annotations
 
@@ -331,7 +331,7 @@ async def test_lease_votes_without_cmap(start_daemon: StartDaemon, tmp_path: Pat
     ("nodes", "votes", "uses_lease", "remedies"),
     [
         (5, 2, True, ["set expected_votes: 7"]),
-        (3, 1, False, ["set expected_votes: 4"]),
+        (3, 1, False, []),
         (3, 1, True, []),
         (4, 1, False, []),
         (5, None, False, []),
@@ -355,3 +355,55 @@ async def test_unsafe_votes_are_logged_once(
                 await own.cast(True)
                 await own.cast(True)
     assert re.findall(r"set expected_votes: \d+", caplog.text) == remedies
+
+
+@pytest.mark.parametrize(("master_wins", "is_quorate"), [(False, False), (True, True)])
+async def test_own_loop_cannot_make_second_quorum(master_wins: bool, is_quorate: bool) -> None:
+    async with simulated_cluster(3, device=DeviceConfig(votes=1)) as cluster:
+        cluster.kill(1, 2, 3)
+        cluster.up(1, 2, 3, groups=[{1, 2}, {3}])
+        async with QuorumDevice("own", address=cluster.address(3), master_wins=master_wins) as own:
+            await own.cast(True)
+            assert (await own.next_view(0.01)).quorate is is_quorate
+
+
+async def test_own_loop_logs_withheld_vote(caplog: pytest.LogCaptureFixture) -> None:
+    async with simulated_cluster(3, device=DeviceConfig(votes=1)) as cluster:
+        start_alone(cluster)
+        async with QuorumDevice("own", address=cluster.address(1)) as own:
+            await own.cast(True)
+            await own.cast(True)
+    assert caplog.text.count("does not vote: the other nodes could be quorate") == 1
+
+
+async def test_withheld_vote_is_a_warning(caplog: pytest.LogCaptureFixture) -> None:
+    ballots: list[Ballot] = []
+    async with simulated_cluster(3, device=DeviceConfig(votes=1)) as cluster, trio.open_nursery() as nursery:
+        start_alone(cluster)
+        options = {"address": cluster.address(1), "report": ballots.append}
+        await nursery.start(partial(run_qdevice, "own", lambda view: True, 0.01, **options))
+        await eventually_async(lambda: len(ballots) > 1)
+        nursery.cancel_scope.cancel()
+    assert ballots[0].vote is False
+    [warning] = [record for record in caplog.records if record.levelno == logging.WARNING]
+    assert "set expected_votes: 4" in warning.getMessage()
+
+
+async def test_withheld_vote_leaves_lease_to_others(tmp_path: Path) -> None:
+    async with simulated_cluster(5, device=DeviceConfig(votes=2)) as cluster:
+        cluster.kill(3, 4, 5)
+        async with lease(tmp_path, address=cluster.address(1)) as device:
+            assert "the other nodes could be quorate" in (await device.ballot()).reason
+            assert not any(tmp_path.iterdir())
+            async with Votequorum.initialize(address=cluster.address(1)) as votequorum:
+                await votequorum.setexpected(2)
+            assert (await device.ballot()).vote
+
+
+async def test_setvotes_keeps_vote(tmp_path: Path) -> None:
+    async with simulated_cluster(6, device=DeviceConfig(votes=2)) as cluster:
+        cluster.kill(3, 4, 5, 6)
+        async with lease(tmp_path, address=cluster.address(1)) as device:
+            async with Votequorum.initialize(address=cluster.address(1)) as votequorum:
+                await votequorum.setvotes(1, 5)
+            assert (await device.ballot()).vote

@@ -15,23 +15,22 @@ from .support import CAST
 
 
 @small_clusters
-def test_warning_exactly_if_cluster_can_split(votes: tuple[int, ...]) -> None:
+def test_withheld_vote_prevents_split(votes: tuple[int, ...]) -> None:
+    """The vote is only withheld in a cluster that could otherwise split."""
     for config in configurations([votes]):
         configured = ConfiguredVotes.of(cmap_keys(config))
         every = partitions(config)
-        warning = configured.split_brain_warning(refuses_minorities=False)
-        assert bool(warning) == can_split(every), config
+        reasons = [configured.rival_reason(partition.members) for partition in every]
+        assert can_split(every) or not any(reasons), config
 
-        leased = []
-        for partition in every:
-            info = partition.with_vote
-            if info.quorate and not configured.minority_reason(partition.members, info):
-                leased.append(partition)
+        helped = []
+        for partition, reason in zip(every, reasons, strict=True):
+            if partition.with_vote.quorate and not reason:
+                helped.append(partition)
         on_their_own = [partition for partition in every if partition.without_vote.quorate]
-        splits_with_lease = can_coexist(leased, on_their_own)
-        assert bool(configured.split_brain_warning(refuses_minorities=True)) == splits_with_lease, config
-        assert ("with any device" in warning) == splits_with_lease, config
+        assert not can_coexist(helped, on_their_own), config
 
+        warning = configured.failover_warning()
         if warning:
             [expected_votes] = re.findall(r"set expected_votes: (\d+)", warning)
             assert not can_split(partitions(replace(config, expected_votes=int(expected_votes)))), config

@@ -116,8 +116,9 @@ class QuorumDevice:
 
     If the daemon exits, every method raises `Library`. To register again, re-enter the context manager.
 
-    The device logs a warning if the configured votes let two partitions be quorate even though it votes for
-    only one of them.
+    If the configured votes let the nodes outside the partition be quorate on their own, a yes that could make
+    this partition quorate too is cast as a no, with a warning. `master_wins`, setexpected and setvotes
+    override that. See "Votes without expected_votes" in docs/reference/api/qdevice.md.
 
     The check for corosync-qdevice misses one that starts later or runs only on other nodes. It needs
     corosync's statistics, so it is skipped on corosync 2.x, or if `address` names only the votequorum socket.
@@ -163,8 +164,8 @@ class QuorumDevice:
         """Whether master_wins is only enabled because an earlier process left it so."""
         self._leave_registered = leave_registered
         self._left_behind: tuple[str, ...] = ()
-        self._refuses_minorities = False
-        """Whether the vote is known to come from a `Lease`. `run_qdevice` sets this."""
+        self._rival_reason = ""
+        """Why the last `cast` turned a yes into a no, if the other nodes could be quorate too."""
         self._logs_held_votes = True
         """False under `run_qdevice`, which logs every ballot."""
         self._is_holding_back = False
@@ -312,7 +313,7 @@ class QuorumDevice:
         # If cmap did not respond during registration, this is our first chance to notice that
         # quorum.device.model isn't set.
         await self._check_has_votes(_loop_deadline(voting_round))
-        self._warn_if_unsafe()
+        self._warn_about_votes()
 
     async def rename(self, name: str) -> None:
         """Rename the device on all nodes (votequorum_qdevice_update(3)).
@@ -389,7 +390,7 @@ class QuorumDevice:
         stack.push_async_callback(shielded, INFINITY, self._withdraw)
         await self._register(deadline)
         self._left_behind = ()
-        self._warn_if_unsafe()
+        self._warn_about_votes()
         if self._master_wins:
             await self.set_master_wins(True)
 
@@ -423,13 +424,13 @@ class QuorumDevice:
     def _on_quorum(self, event: QuorumNotification) -> None:
         self._last_vote.on_quorum(event.quorate, steady_time())
 
-    def _warn_if_unsafe(self) -> None:
-        """Log a warning if the configured votes are unsafe, unless we have already checked them."""
+    def _warn_about_votes(self) -> None:
+        """Log a warning if a majority can be denied the vote, unless we have already checked these votes."""
         votes = self._settings.votes
         if votes is None or votes == self._checked_votes:
             return
         self._checked_votes = votes
-        warning = votes.split_brain_warning(refuses_minorities=self._refuses_minorities)
+        warning = votes.failover_warning()
         if warning:
             _log.warning("quorum device %s: %s", printable(self._name), warning)
 
@@ -499,9 +500,23 @@ class QuorumDevice:
                 return steady  # The view may come from an earlier `trio.run`, with another clock.
         return view.deadline - clock_offset()
 
+    async def _check_for_rival(self, vote: bool, voting_round: Round) -> None:
+        """Set `_rival_reason` for a vote that is about to be sent."""
+        reason = ""
+        if vote and not self._master_wins:
+            getinfo = partial(retry, self._votequorum.getinfo, deadline=_loop_deadline(voting_round))
+            reason = await self._settings.rival_reason(self._schedule.members, getinfo)
+        if reason and reason != self._rival_reason and self._logs_held_votes:
+            _log.warning("quorum device %s does not vote: %s", printable(self._name), reason)
+        self._rival_reason = reason
+
     async def _poll(self, vote: bool, voting_round: Round) -> None:
         decided_at = steady_time()
         async with self._name_lock:
+            await self._check_for_rival(vote, voting_round)
+            if self._rival_reason:
+                vote = False
+
             if vote and self._needs_token(voting_round):
                 sent_vote = await self._send_yes_if_token_arrives(voting_round, decided_at)
             else:

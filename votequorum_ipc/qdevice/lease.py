@@ -105,9 +105,8 @@ class Lease:
     resumes as soon as a read is fast.
 
     A partition that would have at most half of all configured votes with the device gets neither the lease
-    nor the vote, unless the device has `master_wins` or an operator has lowered the expected votes. Some
-    vote counts let two partitions be quorate with any device. The device then logs a warning when it starts.
-    See "How many votes" in docs/operations/add-a-device.md.
+    nor the vote, unless the device has `master_wins` or an operator has lowered the expected votes. The same
+    applies while the other nodes could be quorate on their own; see `QuorumDevice`.
 
     After a membership change, corosync can count an old vote, at worst indefinitely; see "What a lease
     guarantees" in docs/operations/lease.md.

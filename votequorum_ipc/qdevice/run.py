@@ -6,6 +6,7 @@ never be based on stale information. This table shows what can go wrong, and wha
     the callback returns False or raises    poll with False, which withdraws the vote immediately
     the callback times out                  do not poll, and let the previous vote expire
     a new yes finds the token lost          poll with False, and call the callback again when it arrives
+    the other nodes could be quorate too    poll with False
     the membership changes                  cancel the callback, and call it again for the new ring
     the daemon exits                        reconnect and register again, with backoff
     a reload makes corosync reject us       reconnect and register again, with backoff
@@ -129,7 +130,6 @@ async def run_qdevice(
         leave_registered=leave_registered,
         server_uids=server_uids,
     )
-    device._refuses_minorities = isinstance(vote, Lease)
     device._logs_held_votes = False
     with recording(name, address) as record:
         listeners = [listener for listener in (record, report) if listener is not None]
@@ -264,6 +264,8 @@ class _VotingLoop:
         except TryAgain as error:
             return replace(ballot, vote=None, reason=str(error))
         self._has_polled = True
+        if self._device._rival_reason:
+            return replace(ballot, vote=False, reason=self._device._rival_reason)
         if self._device._is_holding_back:
             return replace(ballot, vote=False, reason=HELD_BACK)
         return ballot
@@ -273,7 +275,8 @@ class _VotingLoop:
         if self._last_logged != (ballot.vote, ballot.reason):
             self._last_logged = (ballot.vote, ballot.reason)
             level = logging.INFO
-            if ballot.reason.startswith((DECISION_FAILED, STORE_HUNG)):
+            has_failed = ballot.reason.startswith((DECISION_FAILED, STORE_HUNG))
+            if has_failed or ballot.reason == self._device._rival_reason:
                 level = logging.WARNING
             name = printable(self._device.name)
             _log.log(level, "quorum device %s %s: %s", name, ballot.effect, printable(ballot.reason))

@@ -95,11 +95,11 @@ class Settings:
         The expected votes may have been reset since the last poll, which outdated settings can't show.
         """
         votes = self.votes
-        if votes is not None and self._is_overridden(votes, info) and votes.minority_reason(members, info):
+        if votes is not None and self._is_overridden(votes, info) and votes.refusal(members, info):
             await self.refresh()
 
     def minority_reason(self, members: Collection[int], info: NodeInfo) -> str:
-        """Explain why the device's vote could make a minority quorate, or return "" if it may vote.
+        """Explain why a `Lease` must leave the vote to another partition, or return "" if it may vote.
 
         master_wins and setexpected exist to make a minority quorate, so we don't object to them.
         """
@@ -113,7 +113,18 @@ class Settings:
 
         if self._is_overridden(self.votes, info):
             return ""
-        return self.votes.minority_reason(members, info)
+        # A `Lease` must also let go if `cast` withholds its yes, or neither partition would have the vote.
+        return self.votes.refusal(members, info)
+
+    async def rival_reason(self, members: Collection[int], getinfo: Callable[[], Awaitable[NodeInfo]]) -> str:
+        """Explain that a yes could make a second partition quorate, unless setexpected asks for that."""
+        votes = self.votes
+        if votes is None or not votes.rival_reason(members):
+            return ""
+        info = await getinfo()
+        if self._is_overridden(votes, info):
+            return ""
+        return votes.rival_reason(members, member_votes(info))
 
     def _is_overridden(self, votes: ConfiguredVotes, info: NodeInfo) -> bool:
         """Return whether the expected votes are the result of a setexpected that can help a minority."""

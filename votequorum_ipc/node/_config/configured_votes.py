@@ -104,6 +104,10 @@ class ConfiguredVotes:
             return ""
         return f"this partition would have only {votes} of {self.total} votes with the device, not a majority"
 
+    def refusal(self, members: Collection[int], info: NodeInfo) -> str:
+        """Return the `minority_reason` or the `rival_reason` of a partition."""
+        return self.minority_reason(members, info) or self.rival_reason(members, member_votes(info))
+
     def minority_can_reach_quorum(self, info: NodeInfo) -> bool:
         """Return whether the most votes that a minority can have would be a quorum with the device's vote.
 
@@ -113,34 +117,47 @@ class ConfiguredVotes:
         # corosync adopts the device's votes from other nodes, so it can count more than our cmap shows.
         return largest_minority + info.qdevice_votes >= info.quorum
 
-    def split_brain_warning(self, *, refuses_minorities: bool) -> str:
-        """Explain that two partitions can be quorate although the device votes for only one, or return "".
+    def rival_reason(self, members: Collection[int], counted: int = 0) -> str:
+        """Explain that the device's vote could make a second partition quorate, or return "".
 
         Args:
-            refuses_minorities: Whether the device withholds its vote if there is a `minority_reason`.
+            members: The node ids in this partition.
+            counted: The result of `member_votes`, if it is known. It includes votes that setvotes has added.
         """
-        without_device = self._smallest_rival()
-        if without_device is None:
+        # A member whose id isn't listed can be any of the entries that have no id.
+        unlisted = min((votes for node_id, votes in self.nodes.items() if node_id < 0), default=0)
+        listed = sum(self.nodes.get(node_id, unlisted) for node_id in members)
+        others = sum(self.nodes.values()) - max(listed, counted)
+        if others <= 0 or not self._is_rival(others):
             return ""
-        with_device = self.total - without_device
-        if with_device > without_device:
-            condition = "with any device"
-        elif refuses_minorities:
+        return f"the other nodes could be quorate with {others} of {self.total} votes; {self._remedy()}"
+
+    def failover_warning(self) -> str:
+        """Explain that `rival_reason` denies the vote to a majority, or return ""."""
+        rival = self._smallest_rival()
+        if rival is None or 2 * rival >= self.total:
             return ""
-        else:
-            condition = "unless the device uses a Lease"
+        return (
+            f"until corosync has seen all nodes, a partition is quorate with only {rival} of {self.total} "
+            f"votes, so the other nodes never get the device's vote; {self._remedy()}"
+        )
+
+    def _remedy(self) -> str:
         remedy = f"set expected_votes: {self.total}"
         if self.tracking:
             remedy = f"remove expected_votes_tracking and {remedy}"
         return (
-            f"until corosync has seen all nodes, two partitions can be quorate {condition}: one with "
-            f"{without_device} of {self.total} votes, and the other nodes with the device; "
             f"once all nodes are up, {remedy} in the quorum section of corosync.conf on all nodes, and "
             "update it whenever you add or remove a node"
         )
 
+    def _is_rival(self, votes: int) -> bool:
+        """Return whether `votes` are quorate on their own while the rest is quorate with the device."""
+        is_quorate = 2 * votes > max(self.initial_expected, votes + self.device)
+        return is_quorate and 2 * (self.total - votes) > self.initial_expected
+
     def _smallest_rival(self) -> int | None:
-        """Return the fewest votes that are quorate on their own while the rest is quorate with the device."""
+        """Return the fewest votes of a partition for which `_is_rival` holds."""
         if self.total > MAX_VOTES:
             return None
         sums = {0}
@@ -149,9 +166,4 @@ class ConfiguredVotes:
         if 0 not in self.nodes.values():
             sums.remove(max(sums))  # That partition would leave no node for the device to vote for.
 
-        for votes in sorted(sums):
-            is_quorate = 2 * votes > max(self.initial_expected, votes + self.device)
-            rest_is_quorate = 2 * (self.total - votes) > self.initial_expected
-            if is_quorate and rest_is_quorate:
-                return votes
-        return None
+        return min(filter(self._is_rival, sums), default=None)
