@@ -13,8 +13,8 @@ import trio
 
 from harness.config import Config, Device, Node
 from harness.waiting import DEADLINE
-from tests.qdevice.support import CAST, watch
-from votequorum_ipc import Cpg, CpgConfchg, MessageError, NodelistNotification, QuorumNotification, Votequorum
+from tests.qdevice.support import CAST, flush_totem_queue, watch
+from votequorum_ipc import MessageError, NodelistNotification, QuorumNotification, Votequorum
 from votequorum_ipc.qdevice import QuorumDevice
 
 pytestmark = [pytest.mark.extended, pytest.mark.slow, pytest.mark.usefixtures("no_withdrawal_timeout")]
@@ -108,13 +108,6 @@ async def test_killed_device_leaves_no_yes(start_cluster):
             assert not await node.settled(2)
             await flush_totem_queue()
             assert not await node.quorate()
-
-
-async def flush_totem_queue():
-    async with Cpg.initialize() as cpg:
-        with trio.fail_after(DEADLINE):
-            await cpg.join("flush")
-            await next_of(cpg, CpgConfchg)
 
 
 async def test_successor_votes_for_waiting_ring(start_cluster):

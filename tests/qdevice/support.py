@@ -19,7 +19,16 @@ import trio
 from harness.daemon import Daemon
 from harness.skipping import skip_unavailable
 from harness.waiting import DEADLINE, eventually
-from votequorum_ipc import InfoFlags, NodeInfo, Quorum, QuorumV1Notification, TrackFlags, Votequorum
+from votequorum_ipc import (
+    Cpg,
+    CpgConfchg,
+    InfoFlags,
+    NodeInfo,
+    Quorum,
+    QuorumV1Notification,
+    TrackFlags,
+    Votequorum,
+)
 from votequorum_ipc.qdevice import QuorumDevice, View, Vote, run_qdevice
 
 NONE = InfoFlags(0)
@@ -172,6 +181,15 @@ async def watch(*nodes: Daemon) -> AsyncIterator[tuple[Watch, ...]]:
             await quorum.trackstart(TrackFlags.CHANGES_ONLY)
             watches.append(Watch(node, quorum, votequorum))
         yield tuple(watches)
+
+
+async def flush_totem_queue() -> None:
+    """Wait until the node of the current namespace has delivered the messages that it has queued."""
+    async with Cpg.initialize() as cpg:
+        with trio.fail_after(DEADLINE):
+            await cpg.join("flush")
+            while not isinstance(await cpg.next_event(), CpgConfchg):
+                pass
 
 
 def log_times(node: Daemon, text: str) -> list[float]:

@@ -746,17 +746,17 @@ def with_errno_cause(error: CsError, number: int) -> CsError:
 async def test_transient_cmap_error_is_retried(
     autojump_clock, short_timeout_pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch, error: CsError
 ) -> None:
-    attempts = FlakyInitialize(monkeypatch, Cmap, 2, error)
+    attempts = FlakyInitialize(monkeypatch, Cmap, 3, error)
     async with QuorumDevice("device", address=short_timeout_pair.address(1)) as device:
         assert device._schedule.timeouts == Timeouts()
         await device.cast(True)
-        # The first failure happened during registration. After some errors, we back off before retrying cmap.
+        # Two attempts were due during registration. After some errors, we back off before retrying cmap.
         assert device._schedule.timeouts == Timeouts()
         while device._schedule.timeouts == Timeouts():
             await trio.sleep(INTERVAL)
             await device.cast(True)
         assert device._schedule.timeouts == Timeouts(0.15, 0.15)
-    assert attempts.number == 3
+    assert attempts.number == 4
 
 
 async def test_config_check_is_retried_if_cmap_is_busy(

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import logging
 from functools import partial
+from unittest import mock
 
 import pytest
 import trio
@@ -23,6 +24,12 @@ from .support import ALIVE, CAST
 
 FAILOVER = 8
 """Seconds. Enough for a new ring to form, but less than the device's timeout."""
+
+
+@pytest.fixture(autouse=True)
+def no_join_before_registration(monkeypatch):
+    """These tests count and withhold the gate's joins."""
+    monkeypatch.setattr("votequorum_ipc.qdevice.device.wait_for_queued_messages", mock.AsyncMock())
 
 
 @pytest.fixture

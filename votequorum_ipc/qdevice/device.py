@@ -50,6 +50,7 @@ from ..types import (
 from ..votequorum import Votequorum
 from .instance_lock import InstanceLock
 from .last_vote import LastVote
+from .predecessor import wait_for_queued_messages
 from .schedule import MAX_VOTE_AGE, Round, Schedule, Timeouts
 from .settings import MODEL_NOT_SET, Settings
 from .token_gate import TokenGate
@@ -106,6 +107,8 @@ class View:
 
 class QuorumDevice:
     """An async context manager that registers this node's quorum device, and unregisters it on exit.
+
+    If a node has just failed, or the membership is changing, a new registration waits until that is over.
 
     Cleanup usually takes at most two seconds, even if corosync is not responding. However, if the task is
     cancelled while the registration is pending, the device first waits up to 80 seconds for the registration
@@ -386,6 +389,12 @@ class QuorumDevice:
         if InfoFlags.QDEVICE_REGISTERED in earlier_flags:
             # This must come first, or the cleanup would unregister corosync-qdevice's device.
             await retry(self._check_no_corosync_qdevice, deadline=deadline)
+        else:
+            failover_time = self._settings.failover.total + self._schedule.timeouts.sync_timeout
+            await wait_for_queued_messages(probe, failover_time)
+            if self._settings.votes is None:  # cmap doesn't respond while the nodes synchronize.
+                self._schedule.timeouts = await self._settings.refresh()
+            deadline = current_time() + self._schedule.timeouts.timeout
         self._inherits_master_wins = InfoFlags.QDEVICE_MASTER_WINS in earlier_flags
         stack.push_async_callback(shielded, INFINITY, self._withdraw)
         await self._register(deadline)
