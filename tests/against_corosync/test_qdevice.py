@@ -195,6 +195,21 @@ async def test_lease_failover_has_no_split_brain(
                 holder = other
 
 
+@pytest.mark.extended
+async def test_private_lease_store_loses_vote(start_cluster: StartCluster, tmp_path: Path) -> None:
+    pair = start_cluster(Config(nodes=(Node(1), Node(2)), device=device(LONG_TIMEOUT)))
+    for node in (1, 2):
+        (tmp_path / str(node)).mkdir()
+    # Node 1's store is far ahead, so that the speed of the nodes doesn't matter.
+    (tmp_path / "1/lease.1000").write_text('{"format": 1, "holder": 1, "since": 1, "age": 0}')
+    for node in (1, 2):
+        command = [sys.executable, "-c", lease_program("the guide"), str(tmp_path / str(node))]
+        pair[node].host.start(command, tmp_path / f"device{node}.log")
+    async with watch(*pair) as (one, two):
+        await one.until_flags(CAST)
+        await two.until_flags(ALIVE, unset=CAST)
+
+
 # --- whose vote counts ---
 
 

@@ -315,6 +315,19 @@ async def test_no_vote_without_record(autojump_clock):
     assert not await Lease(store)(view_of(1))
 
 
+@pytest.mark.parametrize("kept", [0, 1], ids=["empty", "reverted"])
+async def test_lost_record_raises(autojump_clock, holder, other, kept):
+    await holder.decide()
+    await other.decide()
+    records = holder.store.records
+    while len(records) > kept:
+        records.popitem()
+    for node in (holder, other):
+        with pytest.raises(OSError, match="lacks the newest lease record"):
+            await node.lease(view_of(node.node_id, members=(1, 2)))
+    assert len(records) == kept
+
+
 async def test_unknown_format_raises(autojump_clock):
     store = Store({1: b'{"format": 2, "holder": 1, "since": 1, "age": 0}'})
     with pytest.raises(OSError, match="unsupported lease format 2"):

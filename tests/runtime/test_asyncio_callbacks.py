@@ -18,7 +18,7 @@ from harness.backends import TASKS, all_backends
 from harness.waiting import DEADLINE
 from votequorum_ipc import run_while_quorate
 from votequorum_ipc._runtime.backend import checkpoint, current, move_on_after
-from votequorum_ipc.qdevice import run_qdevice
+from votequorum_ipc.qdevice import Lease, run_qdevice
 
 pytestmark = pytest.mark.sweep
 
@@ -44,6 +44,21 @@ async def call_as_vote(cluster, function):
         await function()
         return True
 
+    await vote_once(cluster, vote)
+
+
+async def call_as_lease(cluster, function):
+    """A `Lease` runs beside one more task than other callbacks."""
+
+    class CustomLease(Lease):
+        async def __call__(self, view):
+            await function()
+            return True
+
+    await vote_once(cluster, CustomLease("unused"))
+
+
+async def vote_once(cluster, vote):
     def report(ballot):
         assert ballot.vote, ballot.reason
         raise Voted
@@ -52,13 +67,15 @@ async def call_as_vote(cluster, function):
         await run_qdevice("device", vote, address=cluster.address(), report=report)
 
 
-@pytest.fixture(params=[call_as_work, call_as_vote], ids=["work", "vote"])
+@pytest.fixture(params=[call_as_work, call_as_vote, call_as_lease], ids=["work", "vote", "lease"])
 def call_in_library(request, threaded_pair):
     """Returns an async function that has the library call its argument once."""
     return partial(request.param, threaded_pair)
 
 
-@pytest.fixture(params=[call_as_work, call_as_vote, call_directly], ids=["work", "vote", "plain"])
+@pytest.fixture(
+    params=[call_as_work, call_as_vote, call_as_lease, call_directly], ids=["work", "vote", "lease", "plain"]
+)
 def call(request, threaded_pair):
     """Like `call_in_library`, but the test must also pass with a plain `await`."""
     return partial(request.param, threaded_pair)

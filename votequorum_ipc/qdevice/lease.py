@@ -8,6 +8,8 @@ votes cast in the previous holder's partition have expired.
 A vote is safe if a recent read shows that the holder is in the voter's partition, because any takeover comes
 after that read. Renewals only keep other nodes from taking over, so their speed doesn't affect safety.
 
+A store that lacks a record that any node has read is never used; see `lease_group`.
+
 The protocol compares only durations measured on one node, so clocks need not be synchronized. The holder
 never releases the lease explicitly, even on a clean exit. It just lets the lease expire.
 """
@@ -30,6 +32,15 @@ FORMAT: Final = 1
 
 _MAX_WASTED_RENEWALS: Final = 5
 """The holder lets the lease expire after this many consecutive renewals that led to no decision."""
+
+_NO_RECORD: Final = (0, 0)
+"""Sorts before the number and holder of any record."""
+
+_STORE_IS_BEHIND: Final = (
+    "the store lacks the newest lease record that this cluster has seen, so it is not mounted, is not the "
+    "other nodes' store, or has lost data; unless mounting it helps, follow "
+    '"Changing the store" in docs/operations/lease.md'
+)
 
 
 class LeaseStore(Protocol):
@@ -104,6 +115,10 @@ class Lease:
     that another node can take over. While reads are slow, it postpones the fifth renewal in the same way, but
     resumes as soon as a read is fast.
 
+    A node neither writes nor votes while its store lacks a record that it has read before, or that another
+    node's device has reported. The devices only report records if the `Lease` itself is the callback of
+    `run_qdevice`. To start over with an empty store, stop the device on all nodes first.
+
     A partition that would have at most half of all configured votes with the device gets neither the lease
     nor the vote, unless the device has `master_wins` or an operator has lowered the expected votes. The same
     applies while the other nodes could be quorate on their own; see `QuorumDevice`.
@@ -133,6 +148,9 @@ class Lease:
             store = LeaseDirectory(store)
         self._store = store
         self._silence = silence
+        self._newest_known = _NO_RECORD
+        """The number and holder of the newest record that this node has read, or has heard of in the
+        `LeaseGroup`. The holder breaks the tie between two stores whose numbers rise in step."""
         self._latest: _Record | None = None
         self._latest_seen_at = 0.0
         """When this node first read `_latest`, or was last in a minority if that is later."""
@@ -148,7 +166,7 @@ class Lease:
         """Renew or acquire the lease if possible, and return whether the device may vote for this partition.
 
         Raises:
-            OSError: The store is unavailable, or its record is invalid.
+            OSError: The store is unavailable, or its record is invalid or older than one seen before.
             Timeout: Reading the store took more than one second, so its response may be stale.
         """
         self.reason = ""
@@ -206,9 +224,15 @@ class Lease:
             return False
         return True
 
+    def _learn_of(self, number_and_holder: tuple[int, int]) -> None:
+        self._newest_known = max(self._newest_known, number_and_holder)
+
     async def _read(self) -> _Record | None:
+        known = self._newest_known  # A record that we hear of during the read may be newer than its result.
         stored = await self._store.read()
         if stored is None:
+            if known != _NO_RECORD:
+                raise OSError(_STORE_IS_BEHIND)
             return None
         number, data = stored
         check_record_size(data)
@@ -216,6 +240,9 @@ class Lease:
             record = _Record.decode(number, data)
         except (ValueError, KeyError, TypeError, OverflowError, RecursionError) as error:
             raise OSError(f"lease record {number} is invalid: {error!r}") from None
+        if (record.number, record.holder) < known:
+            raise OSError(_STORE_IS_BEHIND)
+        self._learn_of((record.number, record.holder))
         if self._latest is None or (record.holder, record.since) != (self._latest.holder, self._latest.since):
             self._acquired_at = steady_time() - record.age
             self._last_useful_number = record.number

@@ -22,6 +22,7 @@ import logging
 import math
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import replace
+from functools import partial
 from inspect import isawaitable
 from typing import TYPE_CHECKING, Final, NoReturn
 
@@ -34,6 +35,7 @@ from ..ipc.handshake import nothing_listens
 from ..node.services import REFUSALS, ReconnectBackoff
 from .device import HELD_BACK, QuorumDevice, View
 from .lease import Lease
+from .lease_group import LeaseGroup
 from .record import Ballot, recording
 
 if TYPE_CHECKING:
@@ -89,6 +91,9 @@ async def run_qdevice(
     during a call, that call is cancelled. `vote` must return a bool within `View.time_left`. If it raises an
     exception or returns anything else, the vote is withdrawn. If it returns True but the vote cannot be sent
     within one second, for example because another task blocks the event loop, the result is discarded.
+
+    If `vote` is a `Lease`, this function also joins a cpg group, in which the devices check that they use the
+    same store. A vote never waits for that group.
 
     On cancellation, the device is unregistered and its vote withdrawn. If the daemon exits, or corosync.conf
     is reloaded with settings that are incompatible with a device, this function keeps retrying until it can
@@ -161,9 +166,7 @@ class _VotingLoop:
                     has_registered = True
                     self._warn_about_short_silence()
                     backoff.reset()
-                    while True:
-                        view = await device.next_view(self._interval)
-                        self._report(await self._run_round(view))
+                    await self._keep_voting()
             except Access as error:
                 # If the device has worked before, the configuration must have been reloaded with incompatible
                 # settings. We keep retrying, because a later reload may fix that.
@@ -179,6 +182,20 @@ class _VotingLoop:
                 self._report(Ballot(None, f"corosync cannot be reached: {error}"))
                 backoff.failed(error)
             await backoff.wait()
+
+    async def _keep_voting(self) -> None:
+        if isinstance(self._vote, Lease):
+            group = LeaseGroup(self._vote, self._device._address, self._device._server_uids)
+            await run_with_background_task(partial(self._run_rounds, group), group.run)
+        else:
+            await self._run_rounds(None)
+
+    async def _run_rounds(self, group: LeaseGroup | None) -> NoReturn:
+        while True:
+            view = await self._device.next_view(self._interval)
+            self._report(await self._run_round(view))
+            if group is not None:
+                group.announce()
 
     def _warn_about_short_silence(self) -> None:
         interval = self._device._schedule.capped(self._interval)
