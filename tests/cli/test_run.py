@@ -279,7 +279,7 @@ def test_systemd_unit_is_valid(tmp_path: Path, path: str) -> None:
 
 
 def test_lock_warns_about_lms() -> None:
-    with simulated_cluster_in_thread(nodes=2, device=DeviceConfig(model="net")) as cluster:
+    with simulated_cluster_in_thread(nodes=3, device=DeviceConfig(model="net")) as cluster:
         with Cmap.initialize(address=cluster.address(1)) as cmap:
             cmap.set("quorum.device.net.algorithm", "lms", ValueType.STRING)
         with Run(cluster.address(1), "--lock", "web", "--", "true") as run:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from contextlib import aclosing
 
 import pytest
@@ -52,6 +53,20 @@ def test_two_partitions_never_lock(votes: tuple[int, ...]) -> None:
             if unnoticed or may_lock(partition.without_vote, config):
                 without_vote.append(partition)
         assert not can_coexist(with_vote, without_vote), config
+
+
+@small_clusters
+def test_two_partitions_never_lock_with_lms(votes: tuple[int, ...]) -> None:
+    """corosync-qnetd can then vote for both."""
+    for config in configurations([votes]):
+        keys = cmap_keys(config) | {"quorum.device.model": "net", "quorum.device.net.algorithm": "lms"}
+        accepted = set()
+        for partition in partitions(config):
+            for info in (partition.with_vote, partition.without_vote):
+                if info.quorate and not unsafe_reason(info, keys):
+                    accepted.add(partition.members)
+        assert frozenset(config.nodeids) in accepted, config
+        assert all(one & other for one, other in itertools.combinations(accepted, 2)), config
 
 
 @small_clusters

@@ -221,6 +221,10 @@ class LockPermit:
             f"{math.floor(settings.terms.quiet_period)} s of the membership change; the lock does not wait "
             "for fencing)"
         )
+        if at_startup and settings.warning and settings.has_two_nodes:
+            self._contender.fatal_error = settings.warning + fenced_hint
+            self._contender.set_unsafe(settings.warning + fenced_hint)
+            return
         if settings.warning and settings.warning != self._last_warning:
             self._warn(settings.warning + fenced_hint)
         self._last_warning = settings.warning

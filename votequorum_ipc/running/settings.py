@@ -3,7 +3,8 @@
 The protocol in `rules` assumes that any two quorate partitions share a node or the quorum device. See
 votequorum(5) and corosync.conf(5) for the settings that break this assumption. It can also fail until
 corosync has seen all nodes, as `node._config.configured_votes` explains. Only one of the quorate partitions
-then takes part.
+then takes part. corosync-qnetd's `lms` and `2nodelms` can vote for two partitions, so the lock then needs
+a majority of the nodes' own votes.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Final, NamedTuple
 
-from ..node._config.configured_votes import MAX_VOTES, member_votes, node_votes
+from ..node._config.configured_votes import MAX_VOTES, listed_votes, member_votes, node_votes
 from ..node._config.failover_times import MODEL, TIMEOUT_KEYS, FailoverTimes
 from ..node._config.nodelist_reader import read_nodelist
 from ..types import FEATURES, InfoFlags, NodeInfo, RingId, Value
@@ -35,6 +36,8 @@ class Settings(NamedTuple):
     """The result of `device_warning`."""
     majority_ring: RingId | None = None
     """The ring of the latest quorum decision, if it has a majority without the device."""
+    has_two_nodes: bool = False
+    """Whether the node list has two nodes. With a `warning`, the lock then can't fail over."""
 
 
 async def read_settings(group: LockGroup, stop_within: float, at_startup: bool) -> Settings:
@@ -51,32 +54,32 @@ async def read_settings(group: LockGroup, stop_within: float, at_startup: bool) 
     times = FailoverTimes.of(keys)
     terms = Terms(lease=times.total, stop_within=stop_within, device=_DEVICE_TIMEOUT_FACTOR * times.device)
     reason = unsafe_reason(info, keys, strict=at_startup and not terms.device)
-    return Settings(terms, reason, device_warning(keys), majority_ring)
+    return Settings(terms, reason, device_warning(keys), majority_ring, _has_two_nodes(keys))
 
 
 def is_majority(members: Collection[int], nodelist: Mapping[str, Value], device_votes: int) -> bool:
     """Return whether `members` have more votes than the other nodes and the device together."""
     votes = node_votes(nodelist)
-    # A member whose id isn't listed can be any of the entries that have no id.
-    unlisted = min((count for node_id, count in votes.items() if node_id < 0), default=0)
-    present = sum(votes.get(node_id, unlisted) for node_id in members)
-    return 2 * present > sum(votes.values()) + device_votes
+    return 2 * listed_votes(members, votes) > sum(votes.values()) + device_votes
 
 
 def device_warning(keys: Mapping[str, Value]) -> str:
-    """Return a warning if corosync-qdevice can vote for two partitions, otherwise an empty string.
-
-    This isn't an `unsafe_reason`, because people choose these algorithms so that their service runs on the
-    last node.
-    """
+    """If corosync-qdevice can vote for two partitions, explain what that costs. Otherwise, return ""."""
     algorithm = keys.get(_ALGORITHM)
     if keys.get(MODEL) != "net" or algorithm not in ("lms", "2nodelms"):
         return ""
+    cost = "the lock needs a majority of the nodes' own votes"
+    if _has_two_nodes(keys):
+        cost = "the lock cannot fail over between two nodes"
     return (
-        f"with {algorithm!s}, the quorum device can vote for two partitions, which then both hold the lock; "
+        f"with {algorithm!s}, the quorum device can vote for two partitions, so {cost}; "
         "stop corosync-qdevice on all nodes while all are up, set 'algorithm: ffsplit' and 'votes: 1' in "
         "corosync.conf, reload it, and start corosync-qdevice again"
     )
+
+
+def _has_two_nodes(nodelist: Mapping[str, Value]) -> bool:
+    return len(node_votes(nodelist)) == 2
 
 
 def unsafe_reason(info: NodeInfo | None, nodelist: Mapping[str, Value], *, strict: bool = False) -> str:
@@ -86,7 +89,7 @@ def unsafe_reason(info: NodeInfo | None, nodelist: Mapping[str, Value], *, stric
 
     Args:
         info: The result of `getinfo` for this node, or None if votequorum is not in use.
-        nodelist: The cmap keys that start with `nodelist.`.
+        nodelist: The cmap keys that start with `nodelist.`, and the device's model and algorithm.
         strict: Object to expected votes that are too low even if this partition has a majority.
 
     Returns:
@@ -127,6 +130,8 @@ def unsafe_reason(info: NodeInfo | None, nodelist: Mapping[str, Value], *, stric
             f"set expected_votes: {total_votes} in the quorum section of corosync.conf, and update it "
             "whenever you add or remove a node"
         )
+    if info.quorate and 2 * member_votes(info) <= all_node_votes:
+        return device_warning(nodelist)
     return ""
 
 

@@ -45,6 +45,13 @@ def node_votes(nodelist: Mapping[str, Value]) -> dict[int, int]:
     return votes
 
 
+def listed_votes(members: Collection[int], nodes: Mapping[int, int]) -> int:
+    """Return the fewest votes that `members` can have, given the result of `node_votes`."""
+    # A member whose id isn't listed can be any of the entries that have no id.
+    unlisted = min((votes for node_id, votes in nodes.items() if node_id < 0), default=0)
+    return sum(nodes.get(node_id, unlisted) for node_id in members)
+
+
 def _get_int(keys: Mapping[str, Value], key: str, default: int) -> int:
     value = keys.get(key)
     return value if isinstance(value, int) else default
@@ -124,10 +131,7 @@ class ConfiguredVotes:
             members: The node ids in this partition.
             counted: The result of `member_votes`, if it is known. It includes votes that setvotes has added.
         """
-        # A member whose id isn't listed can be any of the entries that have no id.
-        unlisted = min((votes for node_id, votes in self.nodes.items() if node_id < 0), default=0)
-        listed = sum(self.nodes.get(node_id, unlisted) for node_id in members)
-        others = sum(self.nodes.values()) - max(listed, counted)
+        others = sum(self.nodes.values()) - max(listed_votes(members, self.nodes), counted)
         if others <= 0 or not self._is_rival(others):
             return ""
         return f"the other nodes could be quorate with {others} of {self.total} votes; {self._remedy()}"
