@@ -36,7 +36,7 @@ def client(host, tmp_path, monkeypatch):
 def load_recipe():
     """Return the recipe's globals. Its test doesn't shrink, and never disconnects a client for being slow."""
     recipe = {}
-    exec(RECIPE.replace("check_exceptions=True", "check_exceptions=True, idle_timeout=math.inf"), recipe)
+    exec(RECIPE.replace("(CLIENT, script)", "(CLIENT, script, idle_timeout=math.inf)"), recipe)
     recipe["fuzz_settings"] = settings(fuzz_settings, phases=[Phase.generate], database=None)
     return recipe
 

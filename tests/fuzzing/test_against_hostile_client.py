@@ -418,25 +418,10 @@ def test_serving_ignores_failed_shutdown(server):
 
 
 @pytest.mark.parametrize(("stop", "sanitizer"), [("abort", ASAN), ("example", TSAN)])
-def test_broken_shutdown_warns_once(server, shown, tmp_path, stop, sanitizer):
-    command = counted(server(stop=stop, sanitizer=sanitizer), tmp_path / "starts")
-
-    @few
-    @given(st.integers(0, 3))
-    def check(count):
-        check_server(command, ADDRESS, HOSTILE + count * (GETINFO,))
-
-    check()
-    [warning] = shown
-    assert "after SIGTERM are not checked" in str(warning.message)
-    assert warning.filename == __file__
-    assert (tmp_path / "starts").stat().st_size == 4 + 1
-
-
-def test_shutdown_warning_is_not_raised(server, shown):
-    warnings.simplefilter("error")
-    check_server(server(stop="abort"), ADDRESS, HOSTILE)
-    assert len(shown) == 1
+def test_broken_shutdown_fails(server, stop, sanitizer):
+    command = server(stop=stop, sanitizer=sanitizer)
+    assert "even without an attack" in report_of(command)
+    check_server(command, ADDRESS, HOSTILE, check_shutdown=False)
 
 
 def test_occasional_shutdown_crash_fails(server, shown, tmp_path):
@@ -472,14 +457,10 @@ def test_memory_leaks_are_opt_in(server, shown, monkeypatch):
     assert "LeakSanitizer: detected memory leaks" in report_of(command)
 
 
-def test_usual_leak_hides_no_crash(server, shown, monkeypatch):
+def test_leak_without_attack_fails(server, monkeypatch):
     require_leak_sanitizer()
     monkeypatch.setenv("ASAN_OPTIONS", "symbolize=0:detect_leaks=1")
-    command = server("double-free", worker="none", stop="leak")
-    check_server(command, ADDRESS, HARMLESS)
-    assert any("LeakSanitizer reported" in str(warning.message) for warning in shown)
-    assert "attempting double-free" in report_of(command)
-    assert "memory leaks are not checked" in str(shown[0].message)
+    assert "LeakSanitizer: detected memory leaks" in report_of(server(worker="none", stop="leak"), HARMLESS)
 
 
 @pytest.mark.extended

@@ -48,7 +48,7 @@ def exit_problem(
     if report is not None:
         return report.description
     if check_exceptions and died_of_exception(returncode, output_text(stderr)):
-        return "died of an uncaught exception"
+        return "died of an uncaught exception; to accept that, pass check_exceptions=False"
     return None
 
 

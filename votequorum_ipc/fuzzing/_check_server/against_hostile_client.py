@@ -1,8 +1,8 @@
 """Start a server, attack it, stop it, and decide whether it has failed.
 
-Anything that goes wrong before we send SIGTERM is a failure. Later, the attack may not be to blame: with the
-signal handler of libqb's example, ThreadSanitizer reports an error at every shutdown. So we compare a failed
-shutdown with a *baseline*, a run in which only well-behaved clients connect.
+Anything that goes wrong before we send SIGTERM is a failure. Later, the attack may not be to blame, and an
+unusual exit status may be normal for this server. So we compare a failed shutdown with a *baseline*, a run in
+which only well-behaved clients connect.
 
 We repeat steps that a server has deferred, because it may have been starting. But a ready server can defer a
 request too, as an empty queue does, and has then executed the steps twice. The leak check repeats them too.
@@ -22,7 +22,7 @@ from dataclasses import dataclass, replace
 from ...strategies.steps import HONEST_SIZE, Connect, Step
 from .._programs.memory import Startup
 from .._programs.processes import wait_for_exit
-from .._programs.sanitizers import LEAK_SANITIZER, sanitizer_environment
+from .._programs.sanitizers import sanitizer_environment
 from .._programs.server_failure import Failure, Stage
 from .._shrinking.time_limits import SHORT_GRACE, Run
 from ..attacker import SERVED
@@ -44,8 +44,6 @@ class ServerCheck:
     check_shutdown: bool
     start_delay: float = 0.0
     """Seconds for which a new server must keep running before it gets the steps."""
-    failed_baseline: Failure | None = None
-    """Set if we have ignored a failed shutdown, because the baseline fails too."""
 
     def run(self, steps: Sequence[Step], run: Run) -> Failure | None:
         """Run the steps against a new server. Return None if it has passed."""
@@ -102,7 +100,7 @@ class ServerCheck:
     def _run_and_compare(
         self, steps: Sequence[Step], run: Run, timing: Timing, *, check_leaks: bool
     ) -> Failure | None:
-        """Run the steps against a new server, and ignore a failed shutdown that the baseline has too."""
+        """Run the steps against a new server, and compare a failed shutdown with the baseline."""
         __tracebackhide__ = True
         services = sorted({step.service for step in steps if isinstance(step, Connect)})
         failure = self._run_once(services, steps, run, timing, check_leaks=check_leaks)
@@ -125,11 +123,8 @@ class ServerCheck:
             return None if failure.is_only_status else failure
         if baseline.is_only_status:
             return None if failure.kind == baseline.kind else failure
-        # LeakSanitizer runs last, so a baseline that leaks has survived the rest of its shutdown.
-        if baseline.kind == LEAK_SANITIZER and failure.kind != LEAK_SANITIZER and not failure.is_only_status:
-            return failure
-        self.failed_baseline = baseline
-        return None
+        advice = "even without an attack; fix its shutdown, or pass check_shutdown=False"
+        return replace(baseline, description=f"{baseline.description} {advice}")
 
     def _run_baseline(self, services: list[str], steps: Sequence[Step], run: Run) -> Failure | None:
         # The first `Connect` selects the service of the well-behaved client.

@@ -85,8 +85,6 @@ class ProcessMemory:
     """The command, the address and the other tests' services of each server's trial run that has passed."""
     endless_jobs: set[Hashable] = field(default_factory=set)
     """The signatures of the jobs in an application's threads that a run has given up on."""
-    warnings: set[tuple[str, str]] = field(default_factory=set)
-    """The command and the problem of each warning that a generated case has caused."""
     wait_notices: set[tuple[int, str]] = field(default_factory=set)
     """The process and the address that each notice on the terminal has named."""
 

@@ -1,9 +1,9 @@
 """`check_client` doesn't pass silently if a Python client crashes, or if nothing was fuzzed."""
 
 import os
+import re
 import subprocess
 import sys
-import warnings
 from pathlib import Path
 
 import pytest
@@ -73,16 +73,11 @@ def test_exception_or_deliberate_exit(tmp_path, arguments, source, is_uncaught):
     assert processes.died_of_exception(run.returncode, run.stderr) == is_uncaught
 
 
-def test_uncaught_exception_warns():
-    with pytest.warns(RuntimeWarning, match="uncaught exception") as shown:
-        check_client(client(["quorum"], "1 / 0"), ServerScript(), address=ADDRESS)
-    assert shown[0].filename == __file__
-
-
 def test_only_uncaught_exception_fails():
-    check_client(client(["quorum"], LOGS_AND_EXITS), ServerScript(), address=ADDRESS, check_exceptions=True)
+    check_client(client(["quorum"], LOGS_AND_EXITS), ServerScript(), address=ADDRESS)
     with pytest.raises(ProgramFailed, match="ZeroDivisionError"):
-        check_client(client(["quorum"], "1 / 0"), ServerScript(), address=ADDRESS, check_exceptions=True)
+        check_client(client(["quorum"], "1 / 0"), ServerScript(), address=ADDRESS)
+    check_client(client(["quorum"], "1 / 0"), ServerScript(), address=ADDRESS, check_exceptions=False)
 
 
 @pytest.mark.extended
@@ -96,23 +91,29 @@ def test_recipe_fails_on_exception(host, votes):
         assert planted.passes(recipe, "client", ServerScript(healthy=True, faults=(fault,))) == bool(votes)
 
 
-@pytest.mark.parametrize(
-    ("used", "options", "count"),
-    [
-        (["cmap"], {}, 1),
-        pytest.param(["quorum"], {"services": ["cpg"]}, 1, marks=pytest.mark.extended),
-        pytest.param(["cmap", "quorum"], {}, 0, marks=pytest.mark.extended),
-        pytest.param(["cfg"], {"services": ["cfg"]}, 0, marks=pytest.mark.extended),
-    ],
-)
-def test_unfuzzed_client_warns_once(used, options, count):
+def fuzz(used, **options):
     @few
     @given(server_scripts("shm", damage=False, **options))
     def check(script):
-        check_client(client(used), script, address=ADDRESS)
         assert "_fuzzed" not in repr(script) + format_case(script)
+        check_client(client(used), script, address=ADDRESS)
 
-    with warnings.catch_warnings(record=True) as shown:
-        warnings.simplefilter("always")
-        check()
-    assert sum(f"services={used}" in str(warning.message) for warning in shown) == count
+    check()
+
+
+@pytest.mark.parametrize(("used", "options"), [(["cmap"], {}), (["quorum"], {"services": ["cpg"]})])
+def test_unfuzzed_client_is_an_error(used, options):
+    with pytest.raises(RuntimeError, match=re.escape(f"services={used}")):
+        fuzz(used, **options)
+
+
+def test_early_exit_without_quorum_passes():
+    """This can be a test's first case, if hypothesis replays a failure that has been fixed since."""
+    script = ServerScript(nodes=1, _fuzzed_services=("cpg",))
+    check_client(client(["quorum"]), script, address=ADDRESS)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(("used", "options"), [(["cmap", "quorum"], {}), (["cfg"], {"services": ["cfg"]})])
+def test_fuzzed_client_passes(used, options):
+    fuzz(used, **options)
