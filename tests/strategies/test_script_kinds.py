@@ -28,7 +28,7 @@ from votequorum_ipc.strategies.cases import (
     ServerScript,
 )
 from votequorum_ipc.strategies.faults import _Target
-from votequorum_ipc.wire import FuzzHints, ServiceMessages, cpg
+from votequorum_ipc.wire import FuzzHints, ServiceMessages, cfg, cpg
 from votequorum_ipc.wire.fields import CharArray
 
 pytestmark = pytest.mark.extended
@@ -316,3 +316,16 @@ def test_socket_responses_stay_short():
     service.response("get", 1, "data" / c.GreedyBytes)
     scripts = sample(server_scripts("socket", services=service, damage=False), 20)
     assert max(len(change.get("data", b"")) for change in all_changes(scripts)) <= 40
+
+
+def test_layout_selects_its_message():
+    scripts = server_scripts("shm", services=["cpg"], messages=[cpg.JOIN_RESPONSE], damage=False)
+    messages = {fault.message for script in sample(scripts, 50) for fault in script.faults}
+    responses = {message for message in messages if message.endswith("response")}
+    assert responses - {"connection response"} == {"join response"}
+
+
+def test_layout_of_other_service_is_rejected():
+    """The quorum service has a message of the same name."""
+    with pytest.raises(ValueError, match="not a response or an event of the given services"):
+        server_scripts(services=["quorum"], messages=[cfg.TRACKSTART_RESPONSE])

@@ -136,6 +136,20 @@ def test_chosen_strategy_is_used():
     assert sample(fields_of(votequorum.GETINFO, nodeid=st.just(21)), 1) == [{"nodeid": 21}]
 
 
+@pytest.mark.parametrize(
+    ("name", "reason"), [("quorat", "no field"), ("node_list_entries", "always matches")]
+)
+def test_field_that_cannot_be_chosen(name, reason):
+    with pytest.raises(TypeError, match=reason):
+        fields_of(votequorum.QUORUM_NOTIFICATION, **{name: st.just(1)})
+
+
+@pytest.mark.parametrize("target", [c.PaddedString, "name", int])
+def test_target_must_be_a_construct(target):
+    with pytest.raises(TypeError, match="target must be"):
+        register_strategy(target, st.just("a"))
+
+
 # --- messages ---
 
 
