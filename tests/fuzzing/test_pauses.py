@@ -103,6 +103,29 @@ def test_polling_client_is_fuzzed_and_ended(client):
         check_client([client, "polls"], MANY_VOTES)
 
 
+@pytest.mark.extended
+@pytest.mark.slow
+def test_reconnecting_client_is_served_twice(client):
+    check_client([client, "reconnects"], HEALTHY, timeout=2)
+    assert check_client([client, "reconnects"], MANY_VOTES).stdout == "2\n"
+
+
+@pytest.mark.extended
+@pytest.mark.slow
+def test_fastest_polling_client_is_ended(client):
+    check_client([client, "polls-often"], HEALTHY, timeout=2)
+    assert check_client([client, "polls-often"], MANY_VOTES).returncode == 0
+
+
+@pytest.mark.usefixtures("client")
+def test_only_polling_shortens_final_timeout():
+    """Otherwise, a client that retries every 100 ms would be disconnected instead of reported."""
+    pauses.remember_pause(["polls"], 0.101, activity_limit=2)
+    pauses.remember_pause(["listens"], 0.001, activity_limit=2)
+    assert pauses.patience_for(["polls"]).final_timeout < 0.1
+    assert pauses.patience_for(["listens"]).final_timeout == 0.1
+
+
 def fuzz(command):
     """Run a test that makes no healthy run of its own. It starts with hypothesis's simplest script."""
 

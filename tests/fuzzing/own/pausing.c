@@ -1,7 +1,8 @@
 /* A client that pauses between two calls, and aborts if the second one reports more than 1,000 votes.
  *
- * Usage: pausing MILLISECONDS|events|polls|slow-exit|fail|no-calls
+ * Usage: pausing MILLISECONDS|events|polls|polls-often|reconnects|slow-exit|fail|no-calls
  */
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -23,6 +24,21 @@ int main(int argc, char **argv)
         return 1;
     if (strcmp(argv[1], "events") == 0) {
         votequorum_dispatch(handle, CS_DISPATCH_BLOCKING);
+        return 0;
+    }
+    if (strcmp(argv[1], "reconnects") == 0) {
+        for (int sessions = 1;; sessions++) {
+            votequorum_dispatch(handle, CS_DISPATCH_BLOCKING);
+            votequorum_finalize(handle);
+            if (votequorum_initialize(&handle, &callbacks) != CS_OK) {
+                printf("%d\n", sessions);
+                return 0;
+            }
+        }
+    }
+    if (strcmp(argv[1], "polls-often") == 0) {
+        while (votequorum_getinfo(handle, 0, &info) == CS_OK)
+            usleep(100000);
         return 0;
     }
     if (strcmp(argv[1], "slow-exit") == 0) {

@@ -67,7 +67,14 @@ class ClientCheck:
         with tempfile.TemporaryFile() as stdout, tempfile.TemporaryFile() as stderr:
             with contextlib.ExitStack() as listening:
                 server = listening.enter_context(
-                    running_server(script, self.address, None, patience.idle_timeout, patience.activity_limit)
+                    running_server(
+                        script,
+                        self.address,
+                        None,
+                        patience.idle_timeout,
+                        patience.activity_limit,
+                        patience.final_timeout,
+                    )
                 )
                 session = server.session
                 activity = session.activity
