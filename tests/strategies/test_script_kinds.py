@@ -166,6 +166,17 @@ def test_kinds_of_fault():
     assert not missing_kinds(server_scripts("shm", messages=[QUORATE], damage=False), kinds, parts=faults)
 
 
+def test_extreme_value_lasts_alone():
+    """A client that queries twice and compares only accepts such a value, and other faults could hide it."""
+
+    def only(value):
+        is_lasting = in_response(effect={"quorate": value}, times=lambda times: times > 100)
+        return lambda script: len(script.faults) == 1 and is_lasting(script.faults[0])
+
+    scripts = server_scripts("shm", messages=[QUORATE], damage=False)
+    assert not missing_kinds(scripts, {"zero": only(0), "maximum": only(2**32 - 1)}, limit=500)
+
+
 def test_errors_without_recording_end():
     """Only a client whose calls are known is expected to give up."""
     scripts = sample(server_scripts("shm", services=BELL, damage=False), 60)
