@@ -20,7 +20,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 
 from ...strategies.steps import HONEST_SIZE, Connect, Step
-from .._programs.memory import Startup
+from .._programs.memory import ResponseHistory, Startup
 from .._programs.processes import wait_for_exit
 from .._programs.sanitizers import sanitizer_environment
 from .._programs.server_failure import Failure, Stage
@@ -145,7 +145,8 @@ class ServerCheck:
         __tracebackhide__ = True
         environment = sanitizer_environment(symbolize=run.is_reported)
         startup = run.memory.startups.setdefault(repr(self.command), Startup())
-        sender = Sender(self.address, steps, self.probe, timing, self.timeout, run, startup)
+        history = run.memory.responses.setdefault(repr(self.command), ResponseHistory())
+        sender = Sender(self.address, steps, self.probe, timing, self.timeout, run, startup, history)
         with started_server(self.command, self.address, services or None, environment) as (process, output):
             server = ServerInspector(self.command, process, output, run)
             wait_for_exit(process, self.start_delay)

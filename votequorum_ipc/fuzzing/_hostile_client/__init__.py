@@ -1,5 +1,6 @@
 """The parts of `attacker`, the client that tests a server.
 
+- `late_responses` waits for a response that the server sends from a timer or another thread.
 - `raw_connection` is a connection that doesn't enforce the protocol. The hostile server also uses it to
   damage shared files.
 - `reused_values` copies values, such as an iterator's handle, from responses into later requests.

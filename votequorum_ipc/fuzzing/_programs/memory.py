@@ -8,6 +8,7 @@ Unless stated otherwise, the key for a command is its `repr`.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Collection, Hashable
 from dataclasses import dataclass, field
 from typing import Final
@@ -15,6 +16,9 @@ from typing import Final
 from .descendants import wait_until_idle
 from .sanitizers import REPORT_TIMEOUT
 from .server_failure import Failure
+
+RequestType = tuple[str, str | int]
+"""A request's service, and its name, or its id if the service has no declaration."""
 
 
 @dataclass
@@ -42,6 +46,16 @@ class Startup:
 
 
 @dataclass
+class ResponseHistory:
+    """The results of waiting for the responses that a server hasn't sent immediately."""
+
+    late: set[RequestType] = field(default_factory=set)
+    """The requests whose response has arrived at least once."""
+    timeouts: Counter[RequestType] = field(default_factory=Counter)
+    """How many attacks have waited in vain."""
+
+
+@dataclass
 class Memory:
     """Facts that live for one invocation of a hypothesis test, including its shrinking.
 
@@ -52,6 +66,8 @@ class Memory:
     """Whether a client has completed a healthy run."""
     startups: dict[str, Startup] = field(default_factory=dict)
     """How each server command starts."""
+    responses: dict[str, ResponseHistory] = field(default_factory=dict)
+    """The requests to which each server command responds late, or never."""
     baselines: dict[str, Failure | None] = field(default_factory=dict)
     """How each server command has failed with only well-behaved clients, or None if it has passed."""
     fails_without_repeat: bool = False
