@@ -170,7 +170,7 @@ def test_extreme_value_lasts_alone():
     """A client that queries twice and compares only accepts such a value, and other faults could hide it."""
 
     def only(value):
-        is_lasting = in_response(effect={"quorate": value}, times=lambda times: times > 100)
+        is_lasting = in_response(effect={"quorate": value}, skip=0, times=lambda times: times > 100)
         return lambda script: len(script.faults) == 1 and is_lasting(script.faults[0])
 
     scripts = server_scripts("shm", messages=[QUORATE], damage=False)
