@@ -16,6 +16,7 @@ from votequorum_ipc.daemon import listener
 from votequorum_ipc.daemon.node.stats import NodeStatistics
 from votequorum_ipc.ipc.handshake import wait_for_timers
 from votequorum_ipc.node._following import overdue_timers
+from votequorum_ipc.node._following.overdue_timers import OverdueTimers
 from votequorum_ipc.testing import simulated_cluster
 
 
@@ -78,6 +79,22 @@ async def test_pause_during_wait_is_detected(autojump_clock, late_records, three
         assert (await watcher.current()).quorate
         waits.side_effect = wait_and_freeze
         await trio.sleep(10)
+        assert isinstance((await watcher.current()).error, BeingDecided)
+
+
+async def test_pause_after_wait_is_detected(autojump_clock, late_records, three, monkeypatch):
+    """The program and corosync are frozen together, just before the statistics are read."""
+    wait = OverdueTimers.wait
+
+    async def wait_and_freeze(*args):
+        result = await wait(*args)
+        monkeypatch.setattr(OverdueTimers, "wait", wait)
+        pause_and_isolate(three, autojump_clock)
+        return result
+
+    async with watch_quorum(three.address(3)) as watcher:
+        assert (await watcher.current()).quorate
+        monkeypatch.setattr(OverdueTimers, "wait", wait_and_freeze)
         assert isinstance((await watcher.current()).error, BeingDecided)
 
 

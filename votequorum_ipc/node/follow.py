@@ -288,7 +288,7 @@ class Follower:
         # The statistics come last, so that they show a pause that has interrupted the query.
         if not await self._timers.wait(self.failover.token):
             return Retry.LATE
-        checked_at = steady_time()
+        checked_at = self._timers.responded_at  # A pause may have begun since then.
         is_intact = await self.ring_check.is_intact(self._announced.ring_id, self.failover)
         self._timers.on_response()
         if not is_intact:

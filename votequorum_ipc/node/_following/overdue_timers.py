@@ -25,16 +25,17 @@ class OverdueTimers:
     """Tracks whether one corosync process may have been paused since it last ran its timers."""
 
     def __init__(self, services: Services) -> None:
+        self.responded_at = steady_time()
+        """The time of the last response. `wait` only covers the pauses before that time."""
         self._services = services
-        self._responded_at = steady_time()
         self._longest_gap = 0.0
         """The longest time between two responses since the last `wait`, in seconds."""
 
     def on_response(self) -> None:
         """Record that corosync has just responded. Omitting a response can only cause a needless wait."""
         now = steady_time()
-        self._longest_gap = max(self._longest_gap, now - self._responded_at)
-        self._responded_at = now
+        self._longest_gap = max(self._longest_gap, now - self.responded_at)
+        self.responded_at = now
 
     async def wait(self, token_timeout: float) -> bool:
         """Let corosync record any pause. Return False if every attempt took long enough to hide another one.
