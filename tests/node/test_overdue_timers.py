@@ -11,7 +11,7 @@ from harness.config import Config, Node
 from harness.waiting import eventually_async
 from tests.node.support import TOKEN_AGE
 from tests.support import assert_no_leaks
-from votequorum_ipc import BeingDecided, Cmap, NoResources, Timeout, TryAgain, watch_quorum
+from votequorum_ipc import BadHandle, BeingDecided, Cmap, NoResources, Timeout, TryAgain, watch_quorum
 from votequorum_ipc.daemon import listener
 from votequorum_ipc.daemon.node.stats import NodeStatistics
 from votequorum_ipc.ipc.handshake import wait_for_timers
@@ -125,6 +125,26 @@ async def test_no_false_alarm_without_sockets(autojump_clock, three, waits):
         await trio.sleep(10)
         waits.side_effect = NoResources("too many open files")
         assert (await watcher.current()).quorate
+
+
+async def test_closing_ends_wait(autojump_clock, three, waits):
+    async def pause_and_wait(*args):
+        three.pause(3)
+        await wait_for_timers(*args)
+
+    async def query():
+        with pytest.raises(BadHandle):
+            await watcher.current()
+
+    async with watch_quorum(three.address(3), patience=None) as watcher:
+        await watcher.current()
+        await trio.sleep(10)
+        waits.side_effect = pause_and_wait
+        with trio.fail_after(60):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(query)
+                await trio.sleep(10)
+                await watcher.aclose()
 
 
 async def test_cancelled_wait_closes_its_socket(autojump_clock, tmp_path):

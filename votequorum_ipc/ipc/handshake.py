@@ -126,6 +126,7 @@ async def wait_for_timers(service: str, address: str | os.PathLike[str] | None) 
     _close(first)
     second, _ = _open(service, address)
     try:
+        attempts.track(second)
         second.shutdown(socket.SHUT_WR)
         # In a slow event loop, the server is done by the next turn, and waiting would take another one.
         await current().let_others_run()

@@ -121,6 +121,7 @@ class Follower:
 
     async def aclose(self) -> None:
         """Close all connections."""
+        self._timers.close()
         await self._subscriptions.aclose()
 
     def check_thread(self) -> None:

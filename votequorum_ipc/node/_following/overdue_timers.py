@@ -13,8 +13,9 @@ from __future__ import annotations
 from typing import Final
 
 from ..._runtime.backend import steady_time
-from ...errors import CsError, TryAgain
+from ...errors import BadHandle, CsError, TryAgain
 from ...ipc import sibling
+from ...ipc.attempts import Attempts
 from ...ipc.handshake import wait_for_timers
 from ..services import Services
 
@@ -30,6 +31,13 @@ class OverdueTimers:
         self._services = services
         self._longest_gap = 0.0
         """The longest time between two responses since the last `wait`, in seconds."""
+        self._connecting = Attempts()
+        self._is_closed = False
+
+    def close(self) -> None:
+        """Make a pending `wait` raise `BadHandle`."""
+        self._is_closed = True
+        self._connecting.abort()
 
     def on_response(self) -> None:
         """Record that corosync has just responded. Omitting a response can only cause a needless wait."""
@@ -42,6 +50,7 @@ class OverdueTimers:
 
         Raises:
             TryAgain: If the daemon is busy.
+            BadHandle: If `close` is called in the meantime.
         """
         if self._services.statistics.current is None:
             return True  # corosync runs its timers before it accepts the connection for the statistics.
@@ -51,11 +60,14 @@ class OverdueTimers:
                 return False
             attempts += 1
             try:
-                await wait_for_timers("cmap", sibling(self._services.address, "cmap"))
+                with self._connecting.attempt():
+                    await wait_for_timers("cmap", sibling(self._services.address, "cmap"))
             except TryAgain:
                 raise
             except CsError:
                 break  # As when the statistics are unavailable, we have to assume that there was no pause.
+            if self._is_closed:
+                raise BadHandle("the connection is closed")
             self._longest_gap = 0.0
             self.on_response()
         return True
