@@ -53,7 +53,9 @@ class OverdueTimers:
             BadHandle: If `close` is called in the meantime.
         """
         if self._services.statistics.current is None:
-            return True  # corosync runs its timers before it accepts the connection for the statistics.
+            # The connection for the statistics will queue behind the timers. Only a pause since the last
+            # response can put it ahead of them, and then its setup still takes three round trips.
+            return True
         attempts = 0
         while self._longest_gap > token_timeout:
             if attempts == _MAX_ATTEMPTS:
