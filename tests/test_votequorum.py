@@ -290,6 +290,8 @@ async def test_trackstart_rejects_flags_as_context(cluster):
     vq = await cluster.connect(2)
     with pytest.raises(InvalidParam, match="the first argument is the context"):
         await vq.trackstart(TrackFlags.CURRENT)
+    with pytest.raises(InvalidParam, match=r"flags=TrackFlags.CURRENT \| TrackFlags.CHANGES\)"):
+        await vq.trackstart(TrackFlags.CURRENT | TrackFlags.CHANGES)
 
 
 @both_transports
