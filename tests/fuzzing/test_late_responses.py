@@ -12,11 +12,12 @@ from hypothesis import strategies as st
 
 from harness.waiting import DEADLINE
 from tests.support import both_transports
-from votequorum_ipc import wire
+from votequorum_ipc import CsErrorCode, wire
 from votequorum_ipc.daemon import Service, open_server, routes
 from votequorum_ipc.fuzzing import check_server
 from votequorum_ipc.fuzzing._hostile_client import late_responses
 from votequorum_ipc.fuzzing._hostile_client.late_responses import LateResponses
+from votequorum_ipc.fuzzing._hostile_client.reused_values import Handles
 from votequorum_ipc.fuzzing._programs.memory import ResponseHistory
 from votequorum_ipc.fuzzing.attacker import Attacker
 from votequorum_ipc.strategies import fuzz_settings
@@ -111,6 +112,17 @@ async def test_step_follows_late_response(transport, reuse, long_timeout):
     look = Send(0, IMMEDIATE.data, reuse=reuse)
     log = await perform([CONNECT, look, LATE, look, LATE, look], transport=transport)
     assert log == ["looked", "baked", "looked", "baked", "looked"]
+
+
+def test_corosync_registers_before_next_step(daemon, long_timeout, monkeypatch):
+    """Without the wait, some unregister requests overtake their registration."""
+    responses = []
+    monkeypatch.setattr(Handles, "learn", lambda _, response: responses.append(wire.reply_error(response)))
+    register = Send(0, wire.votequorum.QDEVICE_REGISTER.encode(name="a"), reuse=("nothing",))
+    unregister = Send(0, wire.votequorum.QDEVICE_UNREGISTER.encode(name="a"))
+    with contextlib.closing(Attacker(step_timeout=DEADLINE)) as attacker:
+        attacker.perform([Connect(0, "votequorum"), *[register, unregister] * 30])
+    assert responses == [CsErrorCode.OK] * 60
 
 
 async def test_undeclared_service_is_awaited(long_timeout):
