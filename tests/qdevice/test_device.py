@@ -6,7 +6,9 @@ from unittest import mock
 
 import pytest
 
-from votequorum_ipc import Cmap, Exist, Library, MessageError, Timeout, TryAgain
+from tests.daemon.routes import record_requests
+from votequorum_ipc import Cmap, Exist, Library, MessageError, Timeout, TryAgain, wire
+from votequorum_ipc.daemon.services.cmap import CmapService
 from votequorum_ipc.qdevice import Lease, QuorumDevice
 from votequorum_ipc.qdevice import device as device_module
 from votequorum_ipc.qdevice.upstream import find_corosync_qdevice
@@ -34,6 +36,15 @@ async def test_vote_life_follows_timeouts(autojump_clock, cluster, device):
     cluster.reload(replace(cluster.config, device=replace(DEVICE, timeout=50_000)))
     await device.cast(False)
     assert (await device.next_view()).vote_life == 2 + 50 + 100
+
+
+async def test_closing_deletes_tracker(autojump_clock, cluster, monkeypatch):
+    """corosync would leak it."""
+    added = record_requests(monkeypatch, CmapService, wire.cmap.TRACK_ADD)
+    deleted = record_requests(monkeypatch, CmapService, wire.cmap.TRACK_DELETE)
+    async with QuorumDevice("device", address=cluster.address(1)):
+        pass
+    assert len(deleted) == len(added) == 1
 
 
 async def test_failed_read_keeps_timeouts(autojump_clock, device, monkeypatch):

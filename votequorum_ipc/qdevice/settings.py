@@ -10,6 +10,7 @@ corosync 3.1.7.
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Awaitable, Callable, Collection
 from typing import Final, TypeVar
 
@@ -186,7 +187,9 @@ class Settings:
         return ""
 
     async def aclose(self) -> None:
-        await self._services.aclose()
+        async with contextlib.aclosing(self._services):
+            if self._tracking is not None:
+                await self._tracking.aclose()  # Only closing the handle deletes the tracker.
 
     async def _query(self, call: Callable[[Cmap], Awaitable[T]], timeout: float) -> T | None:
         """Return the result of a cmap call, or None if it fails or times out."""
