@@ -9,7 +9,7 @@ import contextlib
 import json
 import math
 import os
-from typing import Final, Self, cast
+from typing import Final, Self
 
 from .._runtime.backend import shielded
 from .._runtime.silence import move_on_after_silence
@@ -62,7 +62,7 @@ class LockGroup:
         # Validate the address early. `sibling` rejects a socket object, because we need several services and
         # a socket is connected to only one.
         for service in ("cpg", "quorum", "cmap"):
-            locate(service, cast("str | None", sibling(address, service)))
+            locate(service, sibling(address, service))
         self._group_name = _GROUP_PREFIX + name
         self._address = address
         self._connections = contextlib.AsyncExitStack()
