@@ -17,6 +17,7 @@ from votequorum_ipc.daemon.node.stats import NodeStatistics
 from votequorum_ipc.ipc.handshake import wait_for_timers
 from votequorum_ipc.node._following import overdue_timers
 from votequorum_ipc.node._following.overdue_timers import OverdueTimers
+from votequorum_ipc.node.follow import Follower
 from votequorum_ipc.testing import simulated_cluster
 
 
@@ -37,14 +38,17 @@ def waits(monkeypatch):
 
 @pytest.fixture
 def late_records(monkeypatch):
-    """Make the simulator record a pause only when it next accepts a connection, the latest that libqb can."""
+    """Make the simulator record a pause as late as libqb can: before the second connection after it."""
     pending = []
+    overtaken = []
     record = NodeStatistics.record_schedule_miss
     receive_request = listener.receive_request
 
     async def run_timers_and_receive(sock):
+        while overtaken:
+            record(*overtaken.pop())
         while pending:
-            record(*pending.pop())
+            overtaken.append(pending.pop())
         return await receive_request(sock)
 
     monkeypatch.setattr(NodeStatistics, "record_schedule_miss", lambda *args: pending.append(args))
@@ -64,6 +68,21 @@ async def test_idle_watcher_detects_pause(autojump_clock, late_records, three):
     async with watch_quorum(three.address(3)) as watcher:
         assert (await watcher.current()).quorate
         pause_and_isolate(three, autojump_clock)
+        assert isinstance((await watcher.current()).error, BeingDecided)
+
+
+async def test_first_query_detects_pause(autojump_clock, late_records, three, monkeypatch):
+    """The program and corosync are frozen together, just before the statistics are connected."""
+    query = Follower._query
+
+    async def query_and_freeze(follower):
+        status = await query(follower)
+        monkeypatch.setattr(Follower, "_query", query)
+        pause_and_isolate(three, autojump_clock)
+        return status
+
+    monkeypatch.setattr(Follower, "_query", query_and_freeze)
+    async with watch_quorum(three.address(3)) as watcher:
         assert isinstance((await watcher.current()).error, BeingDecided)
 
 

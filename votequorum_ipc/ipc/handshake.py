@@ -108,13 +108,13 @@ async def set_up(
     return Setup(service, sock, servers[-1], response)
 
 
-async def wait_for_timers(service: str, address: str | os.PathLike[str] | None) -> None:
-    """Wait until the server has run the timers that had expired before this call.
+def put_timers_first(service: str, address: str | os.PathLike[str] | None) -> None:
+    """Make the server run its expired timers before it accepts our next connection to this service.
 
-    libqb's loop serves requests ahead of timers, so a response doesn't show that. However, it accepts
-    connections from the same queue as it runs timers, one connection per iteration. Our first connection may
-    get into that queue before the timers do, but the second one can't. We send no handshake, so the server
-    closes both without allocating anything or logging an error.
+    libqb's loop serves requests ahead of timers. However, it accepts connections from the same queue as it
+    runs timers, one connection per iteration. One connection may get into that queue before the timers do,
+    but a second one can't, so we open and close a first one. Without a handshake, the server allocates no
+    buffers for it, and logs no error.
 
     Sources: `qb_loop_run` in libqb's lib/loop.c, and `qb_ipcs_us_publish` in lib/ipc_setup.c.
 
@@ -122,18 +122,23 @@ async def wait_for_timers(service: str, address: str | os.PathLike[str] | None) 
         TryAgain: The server's listen backlog is full.
         CsError: Connecting failed for another reason.
     """
-    first, _ = _open(service, address)
-    _close(first)
-    second, _ = _open(service, address)
+    sock, _ = _open(service, address)
+    _close(sock)
+
+
+async def wait_for_timers(service: str, address: str | os.PathLike[str] | None) -> None:
+    """Wait until the server has run its expired timers. Raises the same errors as `put_timers_first`."""
+    put_timers_first(service, address)
+    sock, _ = _open(service, address)
     try:
-        attempts.track(second)
-        second.shutdown(socket.SHUT_WR)
+        attempts.track(sock)
+        sock.shutdown(socket.SHUT_WR)  # The server closes the connection as soon as it has accepted it.
         # In a slow event loop, the server is done by the next turn, and waiting would take another one.
         await current().let_others_run()
-        if not _is_readable(second):
-            await _wait_for_response(second)
+        if not _is_readable(sock):
+            await _wait_for_response(sock)
     finally:
-        _close(second)
+        _close(sock)
 
 
 def _is_readable(sock: socket.socket) -> bool:

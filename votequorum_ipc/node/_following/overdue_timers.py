@@ -16,7 +16,7 @@ from ..._runtime.backend import steady_time
 from ...errors import BadHandle, CsError, TryAgain
 from ...ipc import sibling
 from ...ipc.attempts import Attempts
-from ...ipc.handshake import wait_for_timers
+from ...ipc.handshake import put_timers_first, wait_for_timers
 from ..services import Services
 
 _MAX_ATTEMPTS: Final = 3
@@ -52,24 +52,29 @@ class OverdueTimers:
             TryAgain: If the daemon is busy.
             BadHandle: If `close` is called in the meantime.
         """
-        if self._services.statistics.current is None:
-            # The connection for the statistics will queue behind the timers. Only a pause since the last
-            # response can put it ahead of them, and then its setup still takes three round trips.
-            return True
         attempts = 0
         while self._longest_gap > token_timeout:
             if attempts == _MAX_ATTEMPTS:
                 return False
             attempts += 1
             try:
-                with self._connecting.attempt():
-                    await wait_for_timers("cmap", sibling(self._services.address, "cmap"))
-            except TryAgain:
+                await self._let_timers_run()
+            except (TryAgain, BadHandle):
                 raise
             except CsError:
                 break  # As when the statistics are unavailable, we have to assume that there was no pause.
-            if self._is_closed:
-                raise BadHandle("the connection is closed")
-            self._longest_gap = 0.0
-            self.on_response()
         return True
+
+    async def _let_timers_run(self) -> None:
+        address = sibling(self._services.address, "cmap")
+        if self._services.statistics.current is None:
+            # We are about to connect for the statistics, which saves us a wait.
+            put_timers_first("cmap", address)
+            self._longest_gap = 0.0
+            return
+        with self._connecting.attempt():
+            await wait_for_timers("cmap", address)
+        if self._is_closed:
+            raise BadHandle("the connection is closed")
+        self._longest_gap = 0.0
+        self.on_response()
