@@ -141,6 +141,16 @@ def test_stopping_run_sends_one_sigterm() -> None:
         assert run.remaining_stdout() == "drained\n"
 
 
+@pytest.mark.parametrize(
+    ("unit", "command"),
+    [(QDEVICE, "qdevice run --name disk --exec 'true && true'"), (EXPORTER, "exporter --interval 5")],
+    ids=["qdevice", "exporter"],
+)
+def test_usage_error_prevents_restart(unit: str, command: str) -> None:
+    with start(*shlex.split(command), "--address", NO_DAEMON) as process:
+        assert str(process.wait(DEADLINE)) == settings(unit)["RestartPreventExitStatus"]
+
+
 def test_monitor_typo_prevents_restart() -> None:
     with start(*monitor_arguments("ExecStart", "true", "--on qourum")) as process:
         assert str(process.wait(DEADLINE)) == settings(MONITOR)["RestartPreventExitStatus"]
