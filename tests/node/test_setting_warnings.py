@@ -6,7 +6,8 @@ from tests.cli.command import run_cli
 from tests.exporter.scraping import parsed, value
 from votequorum_ipc.node._config.setting_warnings import setting_warnings
 from votequorum_ipc.node.overview import observe_once
-from votequorum_ipc.testing import simulated_cluster, simulated_cluster_in_thread
+from votequorum_ipc.qdevice import QuorumDevice
+from votequorum_ipc.testing import DeviceConfig, simulated_cluster, simulated_cluster_in_thread
 
 DEVICE = {"quorum.device.model": "net"}
 
@@ -39,3 +40,30 @@ def test_health_and_exporter_warn():
     assert health.returncode == 1
     assert "expected_votes is 1, but there are 3 votes" in health.stdout
     assert value(scrape, "configuration_warning", warning="expected_votes_too_low") == 1
+
+
+@pytest.mark.sweep
+@pytest.mark.parametrize(
+    ("nodes", "votes", "options", "device_options", "warns"),
+    [
+        (5, 2, {}, {}, True),
+        (5, 2, {"expected_votes": 7}, {}, False),
+        (5, 2, {"expected_votes": 7, "expected_votes_tracking": True}, {}, True),
+        (5, 2, {}, {"name": "Qdevice"}, False),
+        (5, 2, {}, {"master_wins": True}, False),
+        (5, None, {}, {}, False),
+        (3, 1, {}, {}, False),
+        (2, 1, {}, {}, False),
+    ],
+)
+async def test_withheld_vote(nodes, votes, options, device_options, warns):
+    """The device denies its vote to two of five nodes, although the margin counts on that vote."""
+    async with (
+        simulated_cluster(nodes, device=DeviceConfig(votes=votes), **options) as cluster,
+        QuorumDevice(**{"name": "disk", **device_options}, address=cluster.address(1)) as device,
+    ):
+        await device.cast(True)
+        overview = await observe_once(cluster.address(1), 60, with_versions=True)
+    warning = overview.setting_warnings["expected_votes_too_low"]
+    assert bool(warning) == warns
+    assert ("set expected_votes: 7" in warning) == warns

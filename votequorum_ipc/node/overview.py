@@ -16,11 +16,13 @@ from .._runtime.backend import current_time, move_on_after
 from .._util.pickling import has_added_fields
 from ..errors import BeingDecided, CsError, CsErrorCode, NotSupported, Timeout, TryAgain
 from ..ipc import sibling
-from ..types import ClusterStatus, ConfiguredNode, Link, QuorumView
+from ..types import ClusterStatus, ConfiguredNode, InfoFlags, Link, NodeInfo, QuorumView
+from ._config.nodelist_reader import read_nodelist
 from ._config.setting_warnings import SETTING_KEYS, setting_warnings
 from .explain import is_failure
 from .follow import open_follower
 from .links import Statistics, read_links, read_statistics
+from .margin import is_corosync_qdevice
 from .services import Services
 from .watch import QuorumWatcher
 
@@ -273,7 +275,11 @@ class _Reading:
         """Return `config_versions`, `reload_refused` and `setting_warnings` for an `Overview`."""
         keys = {f"runtime.members.{each.node_id}.config_version": each.node_id for each in status.members}
         names = [*keys, _RELOAD_STATUS, _RELOAD_UNFINISHED, *SETTING_KEYS]
-        query = self._services.configuration.call(lambda cmap: cmap.get_all(names))
+        may_withhold_vote = _may_withhold_vote(status.info)
+        if may_withhold_vote:
+            query = self._services.configuration.call(lambda cmap: read_nodelist(cmap, names))
+        else:
+            query = self._services.configuration.call(lambda cmap: cmap.get_all(names))
         values = await self._attempt("versions", query, max(self._deadline - current_time(), 0))
         if values is None:
             return None, None, {}
@@ -282,7 +288,8 @@ class _Reading:
         versions = {
             keys[key]: value for key, value in values.items() if key in keys and isinstance(value, int)
         }
-        return versions, reload_refused, setting_warnings(values, status.info)
+        warnings = setting_warnings(values, status.info, may_withhold_vote=may_withhold_vote)
+        return versions, reload_refused, warnings
 
     async def _attempt(self, source: str, query: Awaitable[T], timeout: float) -> T | None:
         started_at = current_time()
@@ -295,6 +302,13 @@ class _Reading:
         finally:
             self.durations[source] = current_time() - started_at
         return None
+
+
+def _may_withhold_vote(info: NodeInfo | None) -> bool:
+    """Return whether this node's device may be a `QuorumDevice` that withholds its vote from a majority."""
+    if info is None or is_corosync_qdevice(info):
+        return False
+    return InfoFlags.QDEVICE_REGISTERED in info.flags and InfoFlags.QDEVICE_MASTER_WINS not in info.flags
 
 
 async def read_once(

@@ -6,21 +6,33 @@ from collections.abc import Mapping
 from typing import Final
 
 from ...types import FEATURES, NodeInfo, Value
-from .configured_votes import member_votes
+from .configured_votes import VOTE_KEYS, ConfiguredVotes, member_votes
 from .failover_times import MODEL
 
 _EXPECTED_VOTES: Final = "quorum.expected_votes"
-_TRACKING_KEYS: Final = ("quorum.expected_votes_tracking", "quorum.allow_downscale")
+_DOWNSCALE: Final = "quorum.allow_downscale"
+_TRACKING_KEYS: Final = ("quorum.expected_votes_tracking", _DOWNSCALE)
 _DEVICE_CONFLICTS: Final = tuple(f"quorum.{feature.key}" for feature in FEATURES if feature.excludes_device)
 
-SETTING_KEYS: Final = (MODEL, _EXPECTED_VOTES, *_TRACKING_KEYS, *_DEVICE_CONFLICTS)
+SETTING_KEYS: Final = (MODEL, *VOTE_KEYS, _DOWNSCALE, *_DEVICE_CONFLICTS)
 
 
-def setting_warnings(keys: Mapping[str, Value], info: NodeInfo | None) -> dict[str, str]:
-    """Map the name of each check to a message, which is empty if it passed. `keys` has `SETTING_KEYS`."""
+def setting_warnings(
+    keys: Mapping[str, Value], info: NodeInfo | None, *, may_withhold_vote: bool = False
+) -> dict[str, str]:
+    """Map the name of each check to a message, which is empty if it passed.
+
+    Args:
+        keys: The values of `SETTING_KEYS`, and with `may_withhold_vote` also the node list.
+        info: The result of `getinfo` for this node.
+        may_withhold_vote: Whether the device may be one that applies `ConfiguredVotes.rival_reason`.
+    """
     warnings = {"device_conflict": _device_conflict(keys)}
     if info is not None:
-        warnings["expected_votes_too_low"] = _low_expected_votes(keys, info)
+        message = _low_expected_votes(keys, info)
+        if not message and may_withhold_vote and keys.get(MODEL):
+            message = ConfiguredVotes.of(keys).failover_warning()
+        warnings["expected_votes_too_low"] = message
     return warnings
 
 
