@@ -90,6 +90,25 @@ def test_link_that_knet_lacks_is_down(monkeypatch: pytest.MonkeyPatch) -> None:
     assert all("link 1 is configured, but corosync has not created it" in each.stdout for each in others)
 
 
+def test_renumbered_link_is_not_absent(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Before 3.1.5, corosync reports links 0 and 2 as links 0 and 1."""
+    query = Cfg.node_status_get_all
+
+    async def without_gaps(cfg: Cfg, node_ids: list[int]) -> list[NodeStatus]:
+        [node] = cast(list[NodeStatus], await query(cfg, node_ids))
+        first, gap, third, *rest = node.link_status
+        return [node._replace(link_status=(first, third, gap, *rest))]
+
+    monkeypatch.setattr(Cfg, "node_status_get_all", without_gaps)
+    nodes = tuple(
+        NodeConfig(node, addresses=(f"192.0.2.{node}", "", f"198.51.100.{node}")) for node in (1, 2)
+    )
+    with simulated_cluster_in_thread(config=ClusterConfig(nodes)) as cluster:
+        result = CliRunner().invoke(app, ["links", "--json", "--address", cluster.address(1)])
+    assert [link["connected"] for link in json.loads(result.stdout)["links"]] == [True, True]
+    assert result.exit_code == 0
+
+
 @pytest.mark.extended
 def test_sctp_link_without_sctp_is_down(start_cluster: StartCluster) -> None:
     with contextlib.suppress(OSError):

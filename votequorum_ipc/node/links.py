@@ -122,13 +122,15 @@ async def _absent_links(
     values = await configuration.get_all([_TRANSPORT_KEY, *first_keys])
     if values.get(_TRANSPORT_KEY, "knet") != "knet":
         return {}
-    numbers = []
-    for number, key in enumerate(first_keys):
-        if key in values and not all(node.link_status[number].enabled for node in statuses):
-            numbers.append(number)
-    if not numbers:
+    configured = [number for number, key in enumerate(first_keys) if key in values]
+    # Count the links first, because corosync before 3.1.5 closes any gaps in their numbers.
+    if all(sum(link.enabled for link in node.link_status) >= len(configured) for node in statuses):
         return {}
 
+    numbers = []
+    for number in configured:
+        if not all(node.link_status[number].enabled for node in statuses):
+            numbers.append(number)
     prefixes = [f"nodelist.node.{position}." for position in range(node_count)]
     fields = ["nodeid", *(ADDRESS_FIELDS[number] for number in numbers)]
     values = await configuration.get_all([prefix + field for prefix in prefixes for field in fields])
