@@ -301,6 +301,26 @@ def test_task_cancel_outlives_timeout(module_pair):
     asyncio.run(main())
 
 
+@pytest.mark.parametrize("is_task_cancelled", [True, False])
+def test_cancel_outlives_several_waits(module_pair, is_task_cancelled):
+    """Each watcher waits for its trackers to be deleted, and postpones the cancellation again."""
+
+    async def main():
+        with pytest.raises(CleanupError):
+            async with asyncio.timeout(None) as timeout, contextlib.AsyncExitStack() as stack:
+                for _ in range(3):
+                    watcher = await stack.enter_async_context(watch_quorum(module_pair.address()))
+                    await watcher.current()
+                expire_timeout(timeout)
+                if is_task_cancelled:
+                    asyncio.get_running_loop().call_soon(asyncio.current_task().cancel)
+                raise CleanupError
+        with pytest.raises(asyncio.CancelledError) if is_task_cancelled else contextlib.nullcontext():
+            await checkpoint()
+
+    asyncio.run(main())
+
+
 def test_task_group_gets_both_errors(module_pair):
     async def sibling(event):
         await event.wait()

@@ -92,8 +92,9 @@ class _Scope:
         return self.cancelled_caught
 
 
-_postponing_tasks: Final[weakref.WeakSet[asyncio.Task[Any]]] = weakref.WeakSet()
-"""The tasks that have postponed a cancellation, and haven't yielded to the event loop since."""
+_postponing_tasks: Final[weakref.WeakKeyDictionary[asyncio.Task[Any], int]] = weakref.WeakKeyDictionary()
+"""The tasks that have postponed a cancellation, and haven't yielded to the event loop since. The values are
+their `_cancelling`, because the next step of a cleanup may have to postpone the same cancellation again."""
 
 
 class _PostponedCancellation:
@@ -107,7 +108,7 @@ class _PostponedCancellation:
         task = asyncio.current_task()
         assert task is not None
         self._task = task
-        self._cancelling = task.cancelling()
+        self._cancelling = _postponing_tasks.get(task, task.cancelling())
         """The number of cancellation requests that we are not responsible for."""
 
     def __enter__(self) -> None:
@@ -117,13 +118,13 @@ class _PostponedCancellation:
         if self._is_cancelled_already or not isinstance(error, asyncio.CancelledError):
             return False
         loop = self._task.get_loop()
-        _postponing_tasks.add(self._task)
-        loop.call_soon(_postponing_tasks.discard, self._task)
+        loop.call_soon(_postponing_tasks.pop, self._task, None)
         # anyio repeats its own cancellations, and ours would break through its shields.
         if _ANYIO_CANCEL_MESSAGE not in str(error):
             # The request may have been made before the block, and delivered inside it.
             self._cancelling = min(self._cancelling, self._task.cancelling() - 1)
             loop.call_soon(self._cancel_again, *error.args[:1])
+        _postponing_tasks[self._task] = self._cancelling
         return True
 
     def _cancel_again(self, message: object = None) -> None:
