@@ -30,7 +30,7 @@ from typing import Final
 
 import construct as c
 
-from votequorum_ipc.addresses import KNOWN_SERVICES
+from votequorum_ipc._addresses import KNOWN_SERVICES
 from votequorum_ipc.errors import CsErrorCode, error_from_errno
 from votequorum_ipc.types import PROCESSOR_COUNT_MAX
 from votequorum_ipc.wire import SERVICES, Kind, Layout, cfg, cpg

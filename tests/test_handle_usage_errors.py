@@ -18,8 +18,8 @@ from votequorum_ipc import (
     Votequorum,
     retry,
 )
+from votequorum_ipc._retry import Backoff
 from votequorum_ipc._runtime.backend import current_time, move_on_after
-from votequorum_ipc.retry import Backoff
 
 
 @pytest.mark.parametrize("cls", [Votequorum, Quorum, Cmap, Cfg])

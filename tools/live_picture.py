@@ -14,9 +14,9 @@ import time
 from dataclasses import replace
 from pathlib import Path
 
-from votequorum_ipc.live.app import LiveApp, ScreenClock
-from votequorum_ipc.live.demo import demo_cluster, scenes
-from votequorum_ipc.live.saving import without_remote_fonts
+from votequorum_ipc.cli.monitor.live.app import LiveApp, ScreenClock
+from votequorum_ipc.cli.monitor.live.demo import demo_cluster, scenes
+from votequorum_ipc.cli.monitor.live.saving import without_remote_fonts
 from votequorum_ipc.node.overview import Observer
 from votequorum_ipc.testing import SimulatedClusterProxy
 

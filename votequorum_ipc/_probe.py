@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Final
 
+from ._addresses import Address, sibling
 from ._runtime.backend import current
-from .addresses import Address, sibling
 from .cmap import COROSYNC_2_KEY, Cmap
 from .errors import InvalidParam, Library, NotSupported
 from .ipc import Connection

@@ -1,1 +1,1 @@
-../../votequorum_ipc/exporter/alerts.yml
+../../votequorum_ipc/cli/exporter/alerts.yml

@@ -28,7 +28,7 @@ from fuzz.targets.corosync import TRIALS, CorosyncFailed, Died, end_of_log, fail
 from harness import leftovers
 from harness.cluster import Cluster, cluster, three_nodes
 from harness.config import Config, Device
-from votequorum_ipc.addresses import KNOWN_SERVICES
+from votequorum_ipc._addresses import KNOWN_SERVICES
 from votequorum_ipc.fuzzing.attacker import Attacker
 from votequorum_ipc.strategies.attacks import describe, without_excluded
 from votequorum_ipc.strategies.messages import Frame, valid

@@ -20,8 +20,8 @@ from harness.host import Process
 from harness.switch import address
 from harness.waiting import DEADLINE, eventually
 from tests.cli.command import votequorum_ipc
+from tests.cli.exporter.prometheus import firing_alerts, needs_prometheus
 from tests.conftest import StartCluster
-from tests.exporter.prometheus import firing_alerts, needs_prometheus
 from tests.qdevice.support import require_program
 from votequorum_ipc.node.overview import Observer, Overview
 

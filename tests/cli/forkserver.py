@@ -305,7 +305,14 @@ def _import_everything() -> None:
     from votequorum_ipc.cli import app
 
     commands = [f"cli.{name}" for name in app.COMMANDS]
-    for name in (*commands, "cli.common.tables", "blocking", "exporter.serving", "ipc.shm", "ipc.datagram"):
+    for name in (
+        *commands,
+        "cli.common.tables",
+        "blocking",
+        "cli.exporter.serving",
+        "ipc.shm",
+        "ipc.datagram",
+    ):
         importlib.import_module(f"votequorum_ipc.{name}")
 
 

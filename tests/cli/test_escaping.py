@@ -21,10 +21,10 @@ from votequorum_ipc.cli.app import app
 from votequorum_ipc.cli.cmap import key_line
 from votequorum_ipc.cli.common.output import LossyOutput
 from votequorum_ipc.cli.common.tables import status_text
+from votequorum_ipc.cli.exporter.collector import CorosyncCollector
+from votequorum_ipc.cli.monitor.live import panes
+from votequorum_ipc.cli.monitor.live.outlook import outlook
 from votequorum_ipc.cluster import ClusterConfig, NodeConfig
-from votequorum_ipc.exporter.collector import CorosyncCollector
-from votequorum_ipc.live import panes
-from votequorum_ipc.live.outlook import outlook
 from votequorum_ipc.node._formatting.notices import NoticeTracker
 from votequorum_ipc.node.overview import read_once
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster_in_thread

@@ -21,14 +21,14 @@ from click.testing import CliRunner
 from prometheus_client import generate_latest
 
 from harness.waiting import DEADLINE
-from tests.exporter.scraping import Scrape, parsed, value
+from tests.cli.exporter.scraping import Scrape, parsed, value
 from votequorum_ipc import Cfg, Cmap, watch_quorum, wire
 from votequorum_ipc.cli.app import app
+from votequorum_ipc.cli.exporter.collector import CorosyncCollector
 from votequorum_ipc.cli.health import HealthState, judged
 from votequorum_ipc.daemon.connection import ServerConnection
 from votequorum_ipc.daemon.service import Service, status
 from votequorum_ipc.errors import CsError, CsErrorCode, InvalidParam, NotSupported
-from votequorum_ipc.exporter.collector import CorosyncCollector
 from votequorum_ipc.ipc import sibling
 from votequorum_ipc.node.overview import Observer
 from votequorum_ipc.testing import SimulatedCluster, simulated_cluster

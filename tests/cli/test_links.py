@@ -21,8 +21,8 @@ from harness.daemon import Daemon
 from harness.faulty_cable import CUT, SOUND, Faults, FaultyCable
 from harness.waiting import eventually
 from tests.against_corosync.heartbeats import FastHeartbeats
+from tests.cli.exporter.scraping import Scrape, parsed, value
 from tests.conftest import StartCluster, StartDaemon
-from tests.exporter.scraping import Scrape, parsed, value
 from votequorum_ipc import Cfg, ClusterStatus, Cmap, NodeStatus, QuorumType, RingId
 from votequorum_ipc.cli.app import app
 from votequorum_ipc.cli.common import tables

@@ -10,11 +10,11 @@ from prometheus_client import generate_latest
 
 from harness.config import Config, Node
 from harness.waiting import DEADLINE
+from tests.cli.exporter.scraping import parsed, value
 from tests.conftest import StartDaemon
-from tests.exporter.scraping import parsed, value
 from votequorum_ipc import Cfg
+from votequorum_ipc.cli.exporter.collector import CorosyncCollector
 from votequorum_ipc.cli.health import HealthState
-from votequorum_ipc.exporter.collector import CorosyncCollector
 from votequorum_ipc.node.overview import Observer
 from votequorum_ipc.testing import simulated_cluster
 

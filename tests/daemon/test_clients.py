@@ -26,7 +26,7 @@ from votequorum_ipc import (
     TrackFlags,
     Votequorum,
 )
-from votequorum_ipc.handle import Handle
+from votequorum_ipc._handle import Handle
 from votequorum_ipc.testing import SimulatedCluster, simulated_cluster
 from votequorum_ipc.types import TrackType, TransportName
 

@@ -26,7 +26,7 @@ from hypothesis import strategies as st
 from harness.waiting import DEADLINE, eventually_async
 from tests.daemon.hostile import GETINFO, HostileClient, words
 from votequorum_ipc import CsError, CsErrorCode, Votequorum
-from votequorum_ipc.addresses import abstract
+from votequorum_ipc._addresses import abstract
 from votequorum_ipc.daemon import listener
 from votequorum_ipc.ipc import Connection, connect
 from votequorum_ipc.ring.buffer import Ring, chunk_words, ring_words

@@ -16,7 +16,7 @@ import trio.testing
 
 from harness.waiting import DEADLINE
 from votequorum_ipc import Busy, InvalidParam, Library, NotExist, TryAgain
-from votequorum_ipc.addresses import abstract
+from votequorum_ipc._addresses import abstract
 from votequorum_ipc.daemon import (
     AccessRule,
     Credentials,

@@ -14,7 +14,7 @@ import pytest
 import votequorum_ipc
 from harness.host import ROOT
 from votequorum_ipc import errors, types
-from votequorum_ipc.addresses import KNOWN_SERVICES
+from votequorum_ipc._addresses import KNOWN_SERVICES
 from votequorum_ipc.cluster.options import KEY_TYPES
 
 REFERENCE = ROOT / "docs" / "reference"

@@ -10,7 +10,7 @@ import sys
 import pytest
 
 from harness.waiting import DEADLINE
-from votequorum_ipc.addresses import abstract
+from votequorum_ipc._addresses import abstract
 from votequorum_ipc.fuzzing import command, serving
 from votequorum_ipc.wire import ServiceMessages
 

@@ -9,7 +9,7 @@ import trio
 
 from harness.waiting import DEADLINE, eventually
 from votequorum_ipc import TrackType
-from votequorum_ipc.addresses import locate
+from votequorum_ipc._addresses import locate
 from votequorum_ipc.blocking import Cfg, Cmap, Cpg
 from votequorum_ipc.fuzzing._hostile_server.connection import ScriptedServer
 from votequorum_ipc.fuzzing._hostile_server.session import Session

@@ -11,7 +11,7 @@ import pytest
 import trio
 
 from harness.waiting import DEADLINE
-from votequorum_ipc.addresses import locate
+from votequorum_ipc._addresses import locate
 from votequorum_ipc.daemon.handshake import accepted, receive_request
 from votequorum_ipc.daemon.server import TRANSPORTS
 from votequorum_ipc.fuzzing import attacker as attacker_module

@@ -4,7 +4,7 @@ import contextlib
 import socket
 import tempfile
 
-from votequorum_ipc.addresses import abstract
+from votequorum_ipc._addresses import abstract
 from votequorum_ipc.ipc import connect
 from votequorum_ipc.ring.buffer import Ring
 from votequorum_ipc.ring.memory import WORD, create_memory

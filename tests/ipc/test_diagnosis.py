@@ -17,7 +17,8 @@ from harness.daemon import Daemon
 from harness.skipping import NOBODY, require_user_namespaces
 from tests.cli.command import ENVIRONMENT
 from tests.conftest import StartDaemon
-from votequorum_ipc import Library, addresses
+from votequorum_ipc import Library
+from votequorum_ipc import _addresses as addresses
 from votequorum_ipc.ipc import connect
 
 ASK = """

@@ -22,8 +22,8 @@ from votequorum_ipc import (
     Security,
     TooBig,
     TryAgain,
-    addresses,
 )
+from votequorum_ipc import _addresses as addresses
 from votequorum_ipc.ipc import connect, handshake
 from votequorum_ipc.ipc.handshake import nothing_listens, set_up
 from votequorum_ipc.ipc.opening import connect_for

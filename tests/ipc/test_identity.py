@@ -27,7 +27,7 @@ from tests.cli.command import AS_NOBODY, COMMAND, ENVIRONMENT
 from tests.cli.served import Served
 from tests.support import assert_no_leaks
 from votequorum_ipc import Cmap, Library, NotSupported, Quorum, Security, Votequorum, cluster_status
-from votequorum_ipc.addresses import abstract
+from votequorum_ipc._addresses import abstract
 from votequorum_ipc.cfg import Cfg
 from votequorum_ipc.ipc import Connection, connect
 from votequorum_ipc.ipc.identity import check_server

@@ -9,8 +9,9 @@ import socket
 
 import pytest
 
-from votequorum_ipc import Library, Security, addresses
-from votequorum_ipc.addresses import abstract, locate
+from votequorum_ipc import Library, Security
+from votequorum_ipc import _addresses as addresses
+from votequorum_ipc._addresses import abstract, locate
 from votequorum_ipc.ipc import connect, diagnosis, identity
 from votequorum_ipc.ring.sockets import Credentials
 from votequorum_ipc.testing import simulated_cluster

@@ -14,10 +14,10 @@ import trio
 
 from tests.cli.command import run_cli
 from votequorum_ipc import Access, cluster_status, watch_quorum
+from votequorum_ipc._running.lock import LockPermit
 from votequorum_ipc.daemon.node.icmap import Icmap
 from votequorum_ipc.daemon.services.cmap import _Tracker
 from votequorum_ipc.qdevice import QuorumDevice
-from votequorum_ipc.running.lock import LockPermit
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster
 
 pytestmark = pytest.mark.usefixtures("long_cmap_timeout")

@@ -10,11 +10,11 @@ import trio
 from harness.config import Config, Node
 from harness.waiting import DEADLINE, eventually_async
 from votequorum_ipc import BeingDecided, Cmap, RingId, cluster_status, watch_quorum
+from votequorum_ipc._running.permit import QuorumPermit
 from votequorum_ipc.node._config.failover_times import FailoverTimes
 from votequorum_ipc.node._following.pauses import PauseDetector
 from votequorum_ipc.node._following.ring_check import RingCheck
 from votequorum_ipc.node.overview import Observer, read_once
-from votequorum_ipc.running.permit import QuorumPermit
 from votequorum_ipc.testing import simulated_cluster
 from votequorum_ipc.testing.cluster import configuration
 from votequorum_ipc.types import SchedulingMiss

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.cli.command import run_cli
-from tests.exporter.scraping import parsed, value
+from tests.cli.exporter.scraping import parsed, value
 from votequorum_ipc.node._config.setting_warnings import setting_warnings
 from votequorum_ipc.node.overview import observe_once
 from votequorum_ipc.qdevice import QuorumDevice

@@ -43,13 +43,13 @@ from votequorum_ipc import (
     TryAgain,
     Votequorum,
 )
+from votequorum_ipc._retry import Backoff
 from votequorum_ipc._util.exception_groups import collapse_exception_group
 from votequorum_ipc.cluster import DeviceConfig
 from votequorum_ipc.node import services
 from votequorum_ipc.qdevice import Ballot, Lease, QuorumDevice, Timeouts, View, Vote, run_qdevice
 from votequorum_ipc.qdevice.run import CHANGED, LATE, SAID_YES
 from votequorum_ipc.qdevice.settings import Settings
-from votequorum_ipc.retry import Backoff
 from votequorum_ipc.testing import SimulatedCluster, simulated_cluster
 
 from .support import ALIVE, CAST, MASTER_WINS, NONE, REGISTERED, yes

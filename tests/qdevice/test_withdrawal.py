@@ -28,8 +28,8 @@ from votequorum_ipc import (
     TryAgain,
     Votequorum,
 )
+from votequorum_ipc._retry import retry
 from votequorum_ipc.qdevice import QuorumDevice
-from votequorum_ipc.retry import retry
 from votequorum_ipc.testing import SimulatedCluster
 
 from .support import CAST, MASTER_WINS, NONE, REGISTERED, log_times, watch

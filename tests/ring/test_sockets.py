@@ -9,7 +9,7 @@ import pytest
 
 from tests.support import assert_no_leaks
 from votequorum_ipc import Security
-from votequorum_ipc.addresses import abstract
+from votequorum_ipc._addresses import abstract
 from votequorum_ipc.ring.sockets import Credentials, datagram_socket, hang_up, receive, receive_all, send_all
 from votequorum_ipc.wire.setup import UCRED
 

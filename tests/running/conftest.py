@@ -21,7 +21,7 @@ class JumpingClock:
 
 def install(clock, monkeypatch):
     for module in ("group", "lock", "runner"):
-        monkeypatch.setattr(f"votequorum_ipc.running.{module}.boottime", clock.current_time)
+        monkeypatch.setattr(f"votequorum_ipc._running.{module}.boottime", clock.current_time)
     return clock
 
 

@@ -13,8 +13,8 @@ from collections.abc import Callable
 from typing import Any, Final
 from unittest import mock
 
-from votequorum_ipc.running import settings
-from votequorum_ipc.running.rules import Contender, Message, MessageKind, Terms, _Echo
+from votequorum_ipc._running import settings
+from votequorum_ipc._running.rules import Contender, Message, MessageKind, Terms, _Echo
 
 from . import histories
 from .histories import ScenarioContext, Work, World

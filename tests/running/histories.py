@@ -4,7 +4,7 @@ Each seed produces one history. Half of the histories start with one of the `SCE
 break a simpler protocol) and continue with random faults. The rest consist only of random faults. At the end,
 we repair everything and check that some member runs the command.
 
-The members use the real `rules` and `settings` of `votequorum_ipc.running`. The cluster around them is
+The members use the real `rules` and `settings` of `votequorum_ipc._running`. The cluster around them is
 modeled in `corosync.py`.
 """
 
@@ -16,8 +16,8 @@ import random
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
-from votequorum_ipc.running.rules import HEARTBEAT, Contender, Message, MessageKind, Terms, _PeerTerms
-from votequorum_ipc.running.settings import is_majority, unsafe_reason
+from votequorum_ipc._running.rules import HEARTBEAT, Contender, Message, MessageKind, Terms, _PeerTerms
+from votequorum_ipc._running.settings import is_majority, unsafe_reason
 from votequorum_ipc.types import NodeInfo, RingId
 
 from .corosync import DEVICE_VOTE_LIFETIME, Callback, Corosync, Ring

@@ -10,10 +10,10 @@ import pytest
 import trio
 
 from votequorum_ipc._process.supervisor import Job, Result
+from votequorum_ipc._running import command
+from votequorum_ipc._running.command import CommandExited, SupervisedCommand
+from votequorum_ipc._running.runner import Interrupted, StopFailed
 from votequorum_ipc._util.kernel import boottime
-from votequorum_ipc.running import command
-from votequorum_ipc.running.command import CommandExited, SupervisedCommand
-from votequorum_ipc.running.runner import Interrupted, StopFailed
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ from unittest import mock
 import pytest
 
 from votequorum_ipc import Cpg, CpgConfchg, CpgTotemConfchg, FailedOperation, RingId
-from votequorum_ipc.running.group import LockGroup
+from votequorum_ipc._running.group import LockGroup
 
 RING = RingId(1, 8)
 JOINED = CpgConfchg("lock", (), {}, {})

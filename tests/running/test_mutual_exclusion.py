@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 import pytest
 
-from votequorum_ipc.running.rules import HEARTBEAT, Contender, Terms
+from votequorum_ipc._running.rules import HEARTBEAT, Contender, Terms
 from votequorum_ipc.types import RingId
 
 from .defects import DEFECTS, quorum_ignored

@@ -6,9 +6,9 @@ import pytest
 import trio
 
 from votequorum_ipc import Access, QuorumWatcher
+from votequorum_ipc._running import permit as permit_module
+from votequorum_ipc._running.permit import QuorumPermit
 from votequorum_ipc.node._watching import poller
-from votequorum_ipc.running import permit as permit_module
-from votequorum_ipc.running.permit import QuorumPermit
 
 FAILOVER = pytest.approx(3.65 + 4.38 + 2)
 """The token and consensus timeouts of three nodes, and a margin."""

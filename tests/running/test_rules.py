@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from votequorum_ipc import RingId
-from votequorum_ipc.running.rules import Contender, Message, MessageKind, Terms
+from votequorum_ipc._running.rules import Contender, Message, MessageKind, Terms
 
 CLAIM = MessageKind.CLAIM
 HOLD = MessageKind.HOLD

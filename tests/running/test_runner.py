@@ -8,10 +8,10 @@ import pytest
 
 from harness.backends import with_tasks
 from harness.waiting import DEADLINE
+from votequorum_ipc._running.permit import Permission
+from votequorum_ipc._running.runner import RELEASE_TIMEOUT, Interrupted, StopFailed, run_permitted
 from votequorum_ipc._runtime.backend import move_on_after, shielded, sleep
 from votequorum_ipc._util.kernel import boottime
-from votequorum_ipc.running.permit import Permission
-from votequorum_ipc.running.runner import RELEASE_TIMEOUT, Interrupted, StopFailed, run_permitted
 
 YES, NO = Permission(math.inf, "yes"), Permission(None, "no")
 
@@ -71,7 +71,7 @@ def near_deadline(monkeypatch: pytest.MonkeyPatch) -> float:
 
     We stop the runner's clock, so the deadline only expires when the wait for a renewal times out.
     """
-    monkeypatch.setattr("votequorum_ipc.running.runner.boottime", lambda: 0.0)
+    monkeypatch.setattr("votequorum_ipc._running.runner.boottime", lambda: 0.0)
     return 0.2
 
 

@@ -15,10 +15,10 @@ from tests.qdevice.small_clusters import (
     partitions,
     small_clusters,
 )
+from votequorum_ipc._running.group import LockGroup
+from votequorum_ipc._running.settings import is_majority, read_settings, unsafe_reason
 from votequorum_ipc.check import Bounds, DeviceKind, Reachability, check
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig, NodeConfig
-from votequorum_ipc.running.group import LockGroup
-from votequorum_ipc.running.settings import is_majority, read_settings, unsafe_reason
 from votequorum_ipc.testing import simulated_cluster
 from votequorum_ipc.types import NodeInfo
 

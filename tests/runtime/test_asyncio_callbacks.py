@@ -385,7 +385,7 @@ def test_own_signal_handler_without_quorum(run, threaded_pair, monkeypatch):
         finally:
             asyncio.get_running_loop().remove_signal_handler(signal.SIGUSR1)
 
-    monkeypatch.setattr("votequorum_ipc.running.coroutine._report", report)
+    monkeypatch.setattr("votequorum_ipc._running.coroutine._report", report)
     with pytest.raises(asyncio.CancelledError):
         run(main())
 
@@ -823,7 +823,9 @@ async def test_cancellation_as_function_starts(threaded_pair, monkeypatch, turns
         finally:
             running.remove(work)
 
-    monkeypatch.setattr("votequorum_ipc.running.coroutine._report", lambda *_: call_after(turns, task.cancel))
+    monkeypatch.setattr(
+        "votequorum_ipc._running.coroutine._report", lambda *_: call_after(turns, task.cancel)
+    )
     task = asyncio.create_task(call_as_work(threaded_pair, work))
     await asyncio.wait([task])
     assert task.cancelled()

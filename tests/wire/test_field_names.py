@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from votequorum_ipc import InvalidParam, wire
-from votequorum_ipc.dissect import describe
+from votequorum_ipc._describe import describe
 from votequorum_ipc.wire.fields import BytesOf, CountOf
 
 HEADER_NAMES = ["id", "size", "error"]

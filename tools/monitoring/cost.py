@@ -13,7 +13,7 @@ import time
 import trio
 from prometheus_client import generate_latest
 
-from votequorum_ipc.exporter.serving import Poller
+from votequorum_ipc.cli.exporter.serving import Poller
 from votequorum_ipc.node.overview import Observer
 from votequorum_ipc.testing import simulated_cluster_in_process
 

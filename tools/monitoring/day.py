@@ -14,8 +14,8 @@ from functools import partial
 from typing import Final
 
 from votequorum_ipc import CsError, RingId
-from votequorum_ipc.exporter.collector import CorosyncCollector
-from votequorum_ipc.exporter.metrics import METRICS
+from votequorum_ipc.cli.exporter.collector import CorosyncCollector
+from votequorum_ipc.cli.exporter.metrics import METRICS
 from votequorum_ipc.node.overview import Observer, Overview
 from votequorum_ipc.testing import (
     ClusterConfig,

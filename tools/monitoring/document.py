@@ -6,7 +6,7 @@ import re
 from typing import Final
 
 from harness.host import ROOT
-from votequorum_ipc.exporter.metrics import METRICS, Metric
+from votequorum_ipc.cli.exporter.metrics import METRICS, Metric
 
 DOCUMENT: Final = ROOT / "docs" / "reference" / "metrics.md"
 ALERTS: Final = (ROOT / "contrib" / "monitoring" / "alerts.yml").read_text(encoding="utf-8")

@@ -25,8 +25,8 @@ EXCLUDED_PATHS: Final = (
 )
 
 EXCLUDED_FUNCTIONS: Final = {
+    "cli/exporter/serving.py": ("write_forever",),
     "daemon/listener.py": ("Listener.__init__", "_listen"),
-    "exporter/serving.py": ("write_forever",),
     "fuzzing/_hostile_client/raw_connection.py": ("SharedFiles._path",),
     "qdevice/record.py": ("runtime_directory", "_state_path"),
     "ring/buffer.py": ("_decode_path",),

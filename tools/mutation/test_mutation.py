@@ -91,7 +91,9 @@ def test_new_surviving_mutant_is_reported() -> None:
     [
         ("check/_verdicts/proofs.py", "tests/check"),
         ("_util/kernel.py", "tests/util"),
-        ("retry.py", "tests/test_retry.py"),
+        ("_retry.py", "tests/test_retry.py"),
+        ("_handle.py", "tests/test_handle.py"),
+        ("_running/lock.py", "tests/running"),
     ],
 )
 def test_module_gets_tests_of_its_folder(module, tests):

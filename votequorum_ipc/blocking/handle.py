@@ -11,10 +11,10 @@ import functools
 from collections.abc import Callable, Coroutine, Iterable, Iterator
 from typing import Any, Generic, Self, TypeVar
 
+from .._handle import Handle as AsyncHandle
 from .._runtime.blocking_backend import close_blocking, run_blocking, timeout_error
 from .._util.exception_groups import reraise
 from ..errors import Timeout
-from ..handle import Handle as AsyncHandle
 from ..types import DispatchFlags
 
 T = TypeVar("T")

@@ -6,8 +6,8 @@ import math
 from collections.abc import Callable
 from typing import TypeVar, TypeVarTuple
 
+from .._retry import retry as async_retry
 from .._runtime.blocking_backend import run_blocking
-from ..retry import retry as async_retry
 
 T = TypeVar("T")
 Args = TypeVarTuple("Args")

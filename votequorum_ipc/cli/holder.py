@@ -8,10 +8,10 @@ from typing import Final
 
 import click
 
+from .._running.group import LockGroup
+from .._running.rules import HEARTBEAT, Contender, Terms
 from .._util.kernel import boottime
 from ..errors import InvalidParam, NotExist
-from ..running.group import LockGroup
-from ..running.rules import HEARTBEAT, Contender, Terms
 from .common import options, print_result, printable, run_without_loop, timeout_option
 
 EXIT_OTHER_NODE: Final = 2

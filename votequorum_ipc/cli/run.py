@@ -15,15 +15,15 @@ import trio
 
 from .._process.inherited import inherited_environment
 from .._process.supervisor import FORWARDED_SIGNALS, Job
+from .._running.command import CommandExited, SupervisedCommand
+from .._running.coroutine import STOP_WITHIN, make_permit
+from .._running.permit import Permit
+from .._running.runner import RELEASE_TIMEOUT, Action, StopFailed, run_permitted
 from .._runtime.backend import move_on_after
 from .._runtime.blocking_backend import run_blocking
 from .._util.exception_groups import collapse_exception_group
 from ..errors import CsError, InvalidParam
 from ..qdevice.systemd import Notifier
-from ..running.command import CommandExited, SupervisedCommand
-from ..running.coroutine import STOP_WITHIN, make_permit
-from ..running.permit import Permit
-from ..running.runner import RELEASE_TIMEOUT, Action, StopFailed, run_permitted
 from .common import address_option, print_error, printable, seconds_option
 from .common.long_running import receive_signals
 from .common.mistakes import SingleOption

@@ -17,7 +17,7 @@ import select
 import socket
 from typing import Final
 
-from ..addresses import abstract
+from .._addresses import abstract
 from ..errors import Library, MessageError
 from ..ring.files import remove_shared
 from ..ring.memory import WORD, check_lengths, create_memory

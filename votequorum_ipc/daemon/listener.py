@@ -26,7 +26,7 @@ from typing import Final
 
 import trio
 
-from ..addresses import locate
+from .._addresses import locate
 from ..errors import Busy, CsError, error_from_errno
 from ..ring.platform import check_platform
 from ..ring.sockets import Credentials, send_all

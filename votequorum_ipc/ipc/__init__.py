@@ -21,7 +21,7 @@ receive events with `next_event`. Messages are `bytes` and include their header.
 
 from __future__ import annotations
 
-from ..addresses import Address, sibling
+from .._addresses import Address, sibling
 from .connection import Connection
 from .exchange import MAX_UNREAD_EVENT_BYTES
 from .multiplex import let_servers_end, wait_for_any

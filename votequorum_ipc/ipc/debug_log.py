@@ -13,7 +13,7 @@ import logging
 from collections.abc import Sequence
 from typing import Any, Final, cast
 
-from ..dissect import describe
+from .._describe import describe
 from ..errors import CsError, CsErrorCode
 from ..wire import identify
 from .transport import Transport

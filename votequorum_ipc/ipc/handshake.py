@@ -17,11 +17,11 @@ import socket
 from collections.abc import Collection
 from typing import Any, Final, NamedTuple
 
+from .._addresses import KNOWN_SERVICES, Address, locate
 from .._runtime.backend import current
 from .._runtime.forking import close_in_child, delays_fork
 from .._runtime.polling import new_poller
 from .._runtime.silence import is_silence_limited, wait_for_daemon
-from ..addresses import KNOWN_SERVICES, Address, locate
 from ..errors import CsError, Library, TooBig, error_from_errno, is_system_error
 from ..ring.sockets import Credentials, credentials, receive_all, send_all
 from ..wire.setup import CONNECTION_REQUEST, CONNECTION_RESPONSE, UCRED

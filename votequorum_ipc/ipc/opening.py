@@ -6,10 +6,10 @@ import contextlib
 from collections.abc import Callable, Collection
 from typing import Final
 
+from .._addresses import Address
 from .._runtime.backend import current
 from .._runtime.forking import delays_fork, notice_fork
 from .._runtime.polling import new_epoll
-from ..addresses import Address
 from ..errors import CsError, InvalidParam, NotSupported, error_from_errno
 from ..ring.files import SharedFileMissing
 from ..ring.platform import check_platform

@@ -18,6 +18,8 @@ from collections.abc import Awaitable, Callable, Collection, Iterable
 from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
+from .._handle import Handle
+from .._retry import Backoff
 from .._runtime.backend import sleep, steady_time
 from .._runtime.silence import move_on_after_silence
 from ..cfg import Cfg
@@ -33,10 +35,8 @@ from ..errors import (
     NotSupported,
     TryAgain,
 )
-from ..handle import Handle
 from ..ipc import Address, sibling
 from ..ipc.attempts import Attempts
-from ..retry import Backoff
 
 HandleT = TypeVar("HandleT", bound=Handle[Any])
 T = TypeVar("T")

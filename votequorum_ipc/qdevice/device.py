@@ -18,6 +18,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final, Self
 
+from .._retry import Backoff, retry
 from .._runtime.backend import (
     clock_offset,
     current,
@@ -38,7 +39,6 @@ from ..node._following.token_probe import TokenProbe
 from ..node.explain import CLEAR_DEVICE_NAME, PCS_HINT
 from ..node.margin import is_corosync_qdevice
 from ..node.services import Services
-from ..retry import Backoff, retry
 from ..types import (
     DispatchFlags,
     InfoFlags,

@@ -10,7 +10,7 @@ import os
 import socket
 from dataclasses import replace
 
-from ..addresses import Address
+from .._addresses import Address
 from ..node.overview import Overview
 from .record import SYSTEM_DIRECTORY, read_record, runtime_directory
 from .run import DECISION_FAILED, STORE_HUNG

@@ -14,11 +14,11 @@ import hashlib
 import socket
 from typing import Final
 
+from .._addresses import Address, locate
+from .._retry import retry
 from .._runtime.backend import current_time, sleep
 from .._runtime.forking import close_in_child, delays_fork
-from ..addresses import Address, locate
 from ..errors import Busy
-from ..retry import retry
 from ..types import InfoFlags, NodeInfo
 from ..votequorum import Votequorum
 

@@ -19,8 +19,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
+from .._retry import Backoff
 from .._runtime.backend import sleep
-from ..retry import Backoff
 
 T = TypeVar("T")
 

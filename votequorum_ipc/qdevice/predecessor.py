@@ -10,12 +10,12 @@ from __future__ import annotations
 import contextlib
 from typing import Final
 
+from .._retry import retry
 from .._runtime.backend import move_on_after
 from .._runtime.silence import move_on_after_silence
 from ..errors import CsError, Timeout
 from ..ipc import Connection
 from ..node._following.token_probe import TokenProbe
-from ..retry import retry
 
 _RESPONSE_TIMEOUT: Final = 1.0
 """Seconds to wait for cpg to accept or refuse the join, which it does without the token."""

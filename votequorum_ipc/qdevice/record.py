@@ -24,8 +24,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
+from .._addresses import Address
 from .._runtime.forking import close_in_child
-from ..addresses import Address
 from ..errors import Busy
 from ..types import RingId
 from .instance_lock import already_running

@@ -15,11 +15,11 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final
 
+from .._retry import retry
 from .._runtime.backend import move_on_after
 from .._util.printing import printable
 from ..errors import CsError, InvalidParam, Library, NotExist, QueueFull
 from ..ipc.handshake import nothing_listens
-from ..retry import retry
 from ..votequorum import Votequorum, _LostName
 
 STEP_TIMEOUT: Final = 1.0

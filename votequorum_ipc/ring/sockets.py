@@ -14,7 +14,7 @@ import socket
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, NamedTuple
 
-from ..addresses import abstract
+from .._addresses import abstract
 from ..wire.setup import UCRED
 
 HANG_UP: Final = select.EPOLLRDHUP | select.EPOLLHUP | select.EPOLLERR

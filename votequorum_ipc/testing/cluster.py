@@ -15,13 +15,13 @@ from typing import Any, Final, Literal, TypedDict, Unpack
 
 import trio
 
-from .. import addresses
+from .. import _addresses as addresses
+from .._handle import Handle
 from .._runtime.backend import current
 from ..cluster import ClusterConfig, DeviceConfig, Latency, configuration
 from ..daemon.admission import AccessRule
 from ..daemon.server import Server, open_server
 from ..daemon.simulation import Simulation
-from ..handle import Handle
 from ..ipc.connecting import connecting
 from ..quorum import Quorum
 from ..types import TieBreaker, TransportName

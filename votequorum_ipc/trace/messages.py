@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from ..addresses import KNOWN_SERVICES
-from ..dissect import error_name
+from .._addresses import KNOWN_SERVICES
+from .._describe import error_name
 from ..errors import CsErrorCode, MessageError
 from ..wire import SERVICES, Kind, Layout, message_id, reply_error
 

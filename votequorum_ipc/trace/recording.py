@@ -2,7 +2,7 @@
 
 Each packet consists of `HEADER` and a payload. A call is stored as a request packet that is immediately
 followed by its response packet. A PROGRAM packet describes a process, and applies to later packets with the
-same pid. `dissect/wireshark.lua` decodes the same format.
+same pid. `cli/trace/wireshark.lua` decodes the same format.
 
 Stored data: `_parse_packets` reads every version of the format, and each packet has its own. In version 1,
 the flags and the call number are always zero. Version 3 is only for service names that don't fit in `HEADER`:

@@ -7,7 +7,7 @@ import socket
 import pytest
 
 from votequorum_ipc import Busy
-from votequorum_ipc.addresses import locate
+from votequorum_ipc._addresses import locate
 from votequorum_ipc.cli.serve.console import Console
 from votequorum_ipc.testing import configuration, simulated_cluster
 

@@ -8,8 +8,8 @@ from typing import Any, Final, TypeVar
 
 import click
 
+from ..._addresses import locate
 from ..._util.printing import printable
-from ...addresses import locate
 from ...errors import InvalidParam
 
 FunctionT = TypeVar("FunctionT", bound=Callable[..., Any])

@@ -14,8 +14,8 @@ from typing import Final
 
 import click
 
-from ...addresses import KNOWN_SERVICES
-from ...dissect import changes, wireshark
+from ..._addresses import KNOWN_SERVICES
+from ..._describe import changes
 from ...errors import CsError
 from ...trace import recording
 from ...trace.messages import Client, Seen, SeenCall, Trouble
@@ -23,6 +23,7 @@ from ...trace.programs import UNKNOWN_NAME
 from ...trace.tracer import Tracer
 from ..common import DEFAULT_TIMEOUT, Seconds, fail, options, print_error, run_without_loop
 from ..common.mistakes import SingleOption, reject_if_passed
+from . import wireshark
 from .report import Report, TraceLines, TraceObjects, TraceSummary
 from .server import find_server
 

@@ -9,8 +9,8 @@ from typing import Any, Final
 
 import click
 
+from ..._describe import changes, describe, describe_opaque
 from ..._util.printing import split_timestamp
-from ...dissect import changes, describe, describe_opaque
 from ...errors import MessageError
 from ...trace.messages import Client, Program, Seen, SeenCall, SeenEvent, Trouble, message_name
 from ...wire import Layout

@@ -6,7 +6,7 @@ import os
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from ...addresses import KNOWN_SERVICES, Address, sibling
+from ..._addresses import KNOWN_SERVICES, Address, sibling
 from ...errors import Access, InvalidParam, NotSupported
 from ...ipc import Connection, connect
 

@@ -17,7 +17,7 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from ...addresses import KNOWN_SERVICES
+from ..._addresses import KNOWN_SERVICES
 from .locks import Lock, process_holds_locks
 from .wait_notice import NOTICE_DELAY, show_wait_notice
 

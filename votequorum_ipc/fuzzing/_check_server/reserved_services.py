@@ -13,7 +13,7 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from ...addresses import KNOWN_SERVICES
+from ..._addresses import KNOWN_SERVICES
 from ...strategies.steps import Connect, Step
 from .._addresses.turns import is_reserved, possible_services, turn_at
 from .._programs.memory import process_memory

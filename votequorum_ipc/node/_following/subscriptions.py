@@ -10,9 +10,9 @@ import contextlib
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar
 
+from ..._handle import Handle
 from ...cmap import Cmap
 from ...errors import BadHandle, CsError, InvalidParam, Library, NotSupported
-from ...handle import Handle
 from ...ipc import Address, Connection, let_servers_end, sibling
 from ...ipc.handshake import nothing_listens
 from ...quorum import Quorum
