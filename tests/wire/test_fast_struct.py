@@ -16,9 +16,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from votequorum_ipc import InvalidParam, MessageError, RingId
+from votequorum_ipc.wire import ServiceMessages
 from votequorum_ipc.wire.fast_struct import FastStruct
 from votequorum_ipc.wire.fields import RING_ID, BytesOf, CharArray, CountOf, ListOf, MarCpgName, MarName
-from votequorum_ipc.wire.layout import request
 
 
 class Sample(NamedTuple):
@@ -221,7 +221,7 @@ def trailing_lists(draw):
 @given(samples() | trailing_lists(), st.data())
 @settings(max_examples=300, deadline=None)
 def test_message_layout_parses_like_construct(sample, data):
-    layout = request("random", 9, "req_random", *sample.fields)
+    layout = ServiceMessages("samples").request("random", 9, *sample.fields)
     reference = c.Struct(*sample.reference, c.Terminated)
 
     def message(body):
@@ -295,7 +295,7 @@ def test_stream_position_matches_construct_library(kind, before, after, offset):
     raw = reference.build(values | {"id": 9, "size": size})
     expected = outcome(reference.parse, raw)
 
-    layout = request("random", 9, "req_random", *fields)
+    layout = ServiceMessages("samples").request("random", 9, *fields)
     assert layout.encode(**values) == raw
     decoded = outcome(lambda data: layout.decode(data)._asdict(), raw)
     if expected == FAILED:
@@ -359,7 +359,7 @@ def test_invalid_values_fail_as_in_plain_struct(value):
         assert outcome(FastStruct(*fields).build, values) == expected, field
         if expected == FAILED and type(field) is not c.Bytes:  # `encode` extends short byte arrays.
             with pytest.raises(InvalidParam, match=r"^own request\.tested"):
-                request("own", 1, "req_own", *fields).encode(**values)
+                ServiceMessages("samples").request("own", 1, *fields).encode(**values)
 
 
 def test_user_hook_is_called_when_a_field_is_parsed():

@@ -17,7 +17,6 @@ from protocol_specs.frames import layout_of, load
 from votequorum_ipc import InvalidParam, MessageError, wire
 from votequorum_ipc.wire import cmap, cpg, quorum, votequorum
 from votequorum_ipc.wire.fields import BytesOf, CountOf, ListOf
-from votequorum_ipc.wire.layout import event, response
 
 GETINFO = struct.pack("=i4xi4xI4x", 0, 24, 1)
 SETVOTES = struct.pack("=i4xi4xII", 2, 24, 3, 2)
@@ -155,12 +154,6 @@ def test_message_unpickles_in_another_process():
 def test_message_definition_can_be_copied():
     """`dataclasses.replace` gives a layout that encodes the new id."""
     assert wire.message_id(dataclasses.replace(votequorum.GETINFO, id=77).encode(nodeid=1)) == 77
-
-
-def test_message_can_be_defined_without_a_service():
-    """An event or a failure response does not have to belong to a service."""
-    assert event("tick", 3, "tick").encode() == struct.pack("=i4xi4xi4x", 3, 24, 1)
-    assert response("no", 4, "no", is_failure=True).is_failure
 
 
 def test_identify_recognizes_user_defined_messages(shop):

@@ -9,7 +9,7 @@ import pytest
 
 from protocol_specs import generate
 from protocol_specs.generate import DOCUMENTS, MarkerError, path, regenerate, undescribed_fields
-from votequorum_ipc.wire.layout import request
+from votequorum_ipc.wire import ServiceMessages
 
 
 @pytest.mark.parametrize("name", DOCUMENTS)
@@ -89,7 +89,8 @@ def test_unclosed_marker_is_rejected() -> None:
 
 @pytest.mark.parametrize(("service", "document"), [("cfg", "cfg.md"), ("setup", "libqb-ipc.md")])
 def test_missing_markers_are_shown(service: str, document: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(generate, "SERVICES", {service: [request("dummy", 99, "req_dummy")]})
+    dummy = ServiceMessages("dummy").request("dummy", 99)
+    monkeypatch.setattr(generate, "SERVICES", {service: [dummy]})
     table, example = generate.missing()
     assert table.startswith(f"protocol_specs/{document}: ")
     assert table.endswith(f"\n<!-- layout: {service} / dummy request -->\n<!-- /layout -->")
@@ -102,5 +103,6 @@ def test_missing_markers_are_shown(service: str, document: str, monkeypatch: pyt
     [("", True), ("3.1.7", True), ("3.1.10", False), ("3.2.0", False), ("after 3.1.10", False)],
 )
 def test_frame_required_if_recordable(since: str, is_required: bool, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(generate, "SERVICES", {"cfg": [request("dummy", 99, "req_dummy", since=since)]})
+    dummy = ServiceMessages("dummy").request("dummy", 99, since=since)
+    monkeypatch.setattr(generate, "SERVICES", {"cfg": [dummy]})
     assert any("frame" in problem for problem in generate.missing()) == is_required
