@@ -151,13 +151,20 @@ def test_error_string_has_no_default(files, field):
 
 @pytest.mark.parametrize(("name", "value"), [("id", 3), ("size", 28), ("error", 1)])
 def test_field_is_rebuilt_from_header(files, name, value):
-    layout = files.response("open", 3, name / c.Rebuild(c.Int32un, c.this[name]))
+    layout = files.response("open", 3, name / c.Rebuild(c.Int32un, c.this[f"header_{name}"]))
     assert layout.encode() == struct.pack("=i4xi4xi4xI", 3, 28, 1, value)
 
 
 def test_field_is_computed_from_header(files):
-    layout = files.request("open", 3, "size" / c.Computed(c.this.size - 16), "flags" / c.Int32un)
+    layout = files.request("open", 3, "size" / c.Computed(c.this.header_size - 16), "flags" / c.Int32un)
     assert layout.decode(layout.encode(flags=2)) == (4, 2)
+
+
+@pytest.mark.parametrize("name", ["id", "size", "error"])
+def test_field_is_not_rebuilt_from_itself(files, name):
+    layout = files.response("open", 3, name / c.Rebuild(c.Int32un, c.this[name]))
+    with pytest.raises(InvalidParam, match=f"open response.{name}"):
+        layout.encode()
 
 
 def test_body_error_keeps_its_position(files):
