@@ -35,7 +35,7 @@ from votequorum_ipc.errors import CsErrorCode, error_from_errno
 from votequorum_ipc.types import PROCESSOR_COUNT_MAX
 from votequorum_ipc.wire import SERVICES, Kind, Layout, cfg, cpg
 from votequorum_ipc.wire.fields import CharArray
-from votequorum_ipc.wire.layout import REQUEST_HEADER, RESPONSE_HEADER
+from votequorum_ipc.wire.header import REQUEST_HEADER, RESPONSE_HEADER
 from votequorum_ipc.wire.parts import dump, parts
 
 from .frames import REFUSAL, STRUCTURES, find

@@ -20,7 +20,7 @@ from votequorum_ipc.types import (
     TrackFlags,
 )
 from votequorum_ipc.wire.fields import RING_ID
-from votequorum_ipc.wire.layout import REQUEST_HEADER, RESPONSE_HEADER
+from votequorum_ipc.wire.header import REQUEST_HEADER, RESPONSE_HEADER
 from votequorum_ipc.wire.parts import offset_of
 from votequorum_ipc.wire.quorum import MODEL_V0, MODEL_V1
 from votequorum_ipc.wire.setup import (

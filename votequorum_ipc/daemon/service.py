@@ -15,7 +15,7 @@ import construct as c
 
 from ..errors import CsErrorCode, MessageError
 from ..wire import Layout, message_id
-from ..wire.layout import RESPONSE_HEADER
+from ..wire.header import RESPONSE_HEADER
 from ..wire.setup import REFUSAL
 from .connection import ServerConnection
 

@@ -19,7 +19,7 @@ from hypothesis import strategies as st
 
 from ..types import PROCESSOR_COUNT_MAX
 from ..wire import Kind, Layout
-from ..wire.layout import CS_OK
+from ..wire.header import CS_OK
 from ..wire.setup import CHUNK_ALLOCATED, CHUNK_COMMITTED, CHUNK_RECLAIMED
 from .constructs import CACHE_SIZE
 from .messages import Frame, frames_of, layouts, one_layout

@@ -12,7 +12,7 @@ import construct as c
 
 from fuzz.reproduce import reproduce
 from votequorum_ipc.strategies.steps import Connect, Send
-from votequorum_ipc.wire.layout import REQUEST_HEADER
+from votequorum_ipc.wire.header import REQUEST_HEADER
 
 TRANSPORTS = ("shm", "socket")
 OUTCOME = "dies"

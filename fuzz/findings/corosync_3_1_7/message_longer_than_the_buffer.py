@@ -13,7 +13,7 @@ import construct as c
 from fuzz.reproduce import reproduce
 from votequorum_ipc.strategies.steps import Connect, Send
 from votequorum_ipc.wire import votequorum
-from votequorum_ipc.wire.layout import REQUEST_HEADER
+from votequorum_ipc.wire.header import REQUEST_HEADER
 
 TRANSPORTS = ("socket",)
 OUTCOME = "dies or hangs"

@@ -27,7 +27,7 @@ from ...strategies import Happening
 from ...strategies.actions import Changes
 from ...types import TransportName, ValueType
 from ...wire import Kind, Layout, ServiceMessages, cmap, cpg, service_messages
-from ...wire.layout import CS_OK
+from ...wire.header import CS_OK
 from .generic_responses import Disconnect, Responder, zeros
 from .outgoing import Outgoing
 

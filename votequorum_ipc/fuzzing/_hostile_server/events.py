@@ -13,7 +13,7 @@ from ...daemon.transport import ServerTransport
 from ...errors import CsError
 from ...strategies.actions import FLOOD_SIZE, Emit
 from ...wire import Kind, ServiceMessages
-from ...wire.layout import CS_OK
+from ...wire.header import CS_OK
 from .corosync_responses import SimulatedResponder
 from .faults import Effects
 from .generic_responses import Responder, zeros

@@ -16,7 +16,7 @@ from ...strategies.services import is_built_in
 from ...strategies.values import is_registered, named_fields
 from ...wire import Kind, Layout, ServiceMessages, identify, message_id
 from ...wire.fields import accepts
-from ...wire.layout import CS_OK, RESPONSE_HEADER
+from ...wire.header import CS_OK, RESPONSE_HEADER
 from ...wire.setup import REFUSAL
 from .healthy_values import NoValidMessage, healthy_fields
 from .outgoing import Outgoing, encode
