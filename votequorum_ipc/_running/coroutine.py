@@ -35,7 +35,7 @@ _TRACEBACK_LEAD_TIME: Final = 0.1
 
 _STDERR_FD: Final = 2
 
-_log = logging.getLogger("votequorum_ipc.running")
+_log = logging.getLogger("votequorum_ipc.running")  # The documented name, without the underscore.
 
 
 async def run_while_quorate(

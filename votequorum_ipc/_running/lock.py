@@ -31,7 +31,7 @@ _RESPONSE_TIMEOUT: Final = 10.0
 _RECHECK_INTERVAL: Final = 5.0
 """How often to reread an unsafe configuration, in seconds. No event reports the end of master_wins."""
 
-_log = logging.getLogger("votequorum_ipc.running")
+_log = logging.getLogger("votequorum_ipc.running")  # The documented name, without the underscore.
 
 
 class LockPermit:
