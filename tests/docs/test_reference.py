@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import enum
-import importlib
 import inspect
+import pkgutil
 import re
 from pathlib import Path
 from typing import Any
@@ -16,6 +16,7 @@ from harness.host import ROOT
 from votequorum_ipc import errors, types
 from votequorum_ipc._addresses import KNOWN_SERVICES
 from votequorum_ipc.cluster.options import KEY_TYPES
+from votequorum_ipc.daemon import limits as daemon_limits
 
 REFERENCE = ROOT / "docs" / "reference"
 C_API = (REFERENCE / "c-api.md").read_text()
@@ -63,23 +64,18 @@ def test_c_constants_documented(service: str) -> None:
 
 def resolve_name(path: str) -> Any:
     """Return the object that a dotted name in the table refers to."""
-    for start in (votequorum_ipc, types):
-        found: Any = start
-        try:
-            for part in path.removeprefix("types.").split("."):
-                found = getattr(found, part)
-        except AttributeError:
-            continue
-        return found
-    return None
+    found: Any = votequorum_ipc
+    for part in path.split("."):
+        found = getattr(found, part, None)
+    return found
 
 
 def test_documented_python_names_exist() -> None:
-    mentioned = {name for _, text in ROWS for name in re.findall(r"`((?:types\.)?[A-Z]\w*\.\w+)`", text)}
+    mentioned = {name for _, text in ROWS for name in re.findall(r"`([A-Z]\w*\.\w+)`", text)}
     assert len(mentioned) > 60
     fields = {"NodeInfo.quorate", "NodeStatus.link_status", "Quorum.quorum_type"}
     missing = {name for name in mentioned if resolve_name(name) is None}
-    assert {name.removeprefix("types.") for name in missing} <= fields
+    assert missing <= fields
 
 
 @pytest.mark.parametrize(
@@ -122,21 +118,48 @@ def test_error_table_matches_classes() -> None:
     assert sorted([name for name, _, _ in rows] + unused) == sorted(classes)
 
 
-LIMITS = re.findall(
-    r"^\| [^|]+ \| ([\d.]+) \| .*\| `([\w.]+)` \|$", (REFERENCE / "limits.md").read_text(), re.MULTILINE
-)
+INTERNAL_LIMITS = {
+    "changes in one `QuorumView`": "node.watch.CHANGE_LIMIT",
+    "response timeout of `watch_quorum`": "node.watch.DEFAULT_TIMEOUT",
+    "total size of partially reassembled cpg messages": "cpg.MAX_UNFINISHED_SIZE",
+    "connections that `trace` tracks concurrently": "trace.tracer.MAX_CONNECTIONS",
+    "minimum `last_man_standing_window` for `check`": "check.checker.MIN_WINDOW_MS",
+    "minimum granted message size": "daemon.limits.MIN_GRANTED_MSG_SIZE",
+    "maximum granted message size": "daemon.limits.MAX_GRANTED_MSG_SIZE",
+    "connections per daemon": "daemon.limits.MAX_CONNECTIONS",
+    "pending handshakes per service": "daemon.limits.MAX_HANDSHAKES",
+    "handshake timeout": "daemon.limits.HANDSHAKE_SECONDS",
+    "queued events per client": "daemon.limits.MAX_OUTBOX_BYTES",
+    "queued events per cpg client": "daemon.limits.MAX_GROUP_OUTBOX_BYTES",
+    "consecutive requests served for one client": "daemon.limits.MAX_BATCH",
+    "iterators and trackers per cmap client": "daemon.limits.MAX_HANDLES",
+    "keys that clients may add to a node's cmap": "daemon.limits.MAX_ADDED_KEYS",
+    "length of a line of `serve`'s input": "cli.serve.line_input.MAX_LINE_LENGTH",
+}
+"""The constant behind each row of limits.md that names no public one."""
 
 
-@pytest.mark.parametrize(("value", "path"), LIMITS, ids=[path for _, path in LIMITS])
-def test_limit_table_matches_constants(value: str, path: str) -> None:
-    module, _, name = path.rpartition(".")
-    assert str(getattr(importlib.import_module(module), name)) == value
+def documented_limits() -> dict[str, str]:
+    """Return the value in each row of limits.md, by the path of its constant."""
+    text = (REFERENCE / "limits.md").read_text()
+    limits = {}
+    for subject, value, rest in re.findall(r"^\| ([^|,]+)[^|]* \| ([\d.]+) \| (.*)$", text, re.MULTILINE):
+        public = re.search(r"`votequorum_ipc\.([\w.]+)` \|$", rest)
+        limits[public[1] if public else INTERNAL_LIMITS[subject]] = value
+    return limits
+
+
+LIMITS = documented_limits()
+
+
+@pytest.mark.parametrize("path", LIMITS)
+def test_limit_table_matches_constants(path: str) -> None:
+    assert str(pkgutil.resolve_name(f"votequorum_ipc.{path}")) == LIMITS[path]
 
 
 def test_daemon_limits_documented() -> None:
-    limits = importlib.import_module("votequorum_ipc.daemon.limits")
-    names = {name for name in vars(limits) if name.isupper()}
-    assert names - {path.rpartition(".")[2] for _, path in LIMITS} == {"BACKLOG"}
+    names = {name for name in vars(daemon_limits) if name.isupper()}
+    assert {name for name in names if f"daemon.limits.{name}" not in LIMITS} == {"BACKLOG"}
 
 
 def test_quorum_options_documented() -> None:

@@ -1,4 +1,7 @@
-"""In a checkout, a reference page only shows directives, so its note must link to their docstrings."""
+"""In a checkout, a reference page only shows directives, so its note must link to their docstrings.
+
+The note leaves the internal packages to `help()`, so that no reader takes them for part of the API.
+"""
 
 from __future__ import annotations
 
@@ -17,6 +20,7 @@ INSTALLATION = Path(votequorum_ipc.__file__).parent.parent
 ENTRY = re.compile(r"^\.\. auto(\w+):: ([\w.]+).*((?:\n +:.*)*)", re.MULTILINE)
 """Matches a directive's kind, name and options."""
 NOTE = re.compile(r"<!-- source only -->(.*?)<!-- /source only -->", re.DOTALL)
+INTERNAL = ("votequorum_ipc/cluster/", "votequorum_ipc/node/", "votequorum_ipc/trace/")
 PAGES = [page for page in sorted(ROOT.glob("docs/reference/**/*.md")) if ENTRY.search(page.read_text())]
 
 
@@ -42,7 +46,8 @@ def docstring_files(page: Path) -> list[Path]:
             files.append(file_of_constant(name))
             continue
         entry = pkgutil.resolve_name(name)
-        owners = entry.__mro__ if ":inherited-members:" in options else [entry]
+        can_inherit = ":inherited-members:" in options or ":members: " in options
+        owners = entry.__mro__ if can_inherit else [entry]
         for owner in owners:
             module = inspect.getmodule(owner)
             if module.__name__.startswith("votequorum_ipc"):
@@ -54,4 +59,7 @@ def docstring_files(page: Path) -> list[Path]:
 def test_note_links_to_docstrings(page: Path) -> None:
     note = "".join(NOTE.findall(page.read_text()))
     linked = set(re.findall(r"\.\./(votequorum_ipc/[\w/]+\.py)\)", note))
-    assert linked == {str(file.relative_to(INSTALLATION)) for file in docstring_files(page)}
+    files = {str(file.relative_to(INSTALLATION)) for file in docstring_files(page)}
+    internal = {file for file in files if file.startswith(INTERNAL)}
+    assert linked == files - internal
+    assert ("`help()`" in note) == bool(internal)

@@ -76,7 +76,7 @@ class Service:
     """The route for each message id."""
 
     max_outbox_bytes: ClassVar[int | None] = None
-    """The maximum size of the events queued for one client. The default is `MAX_OUTBOX_BYTES`."""
+    """The maximum size of the events queued for one client, in bytes. The default is 1 MiB."""
 
     paused = False
     """If True, we don't read any requests. corosync does the same while it is synchronizing.
