@@ -118,13 +118,13 @@ SCENARIOS = {
             ("install the new file (but without device)", "reload", FOUR),
             ("restart corosync on one node at a time", "rolling_restart", 1, 2, 3, 4),
             RELOAD,
-            ("start corosync-qdevice", "start_devices"),
+            ("start the quorum device", "start_devices"),
         ],
     ),
     "no device": (
         replace(PAIR, has_device=True),
         PAIR,
-        [("stop corosync-qdevice", "stop_devices"), RELOAD],
+        [("stop the quorum device", "stop_devices"), RELOAD],
     ),
 }
 

@@ -108,6 +108,7 @@ EXAMPLES = ROOT / "examples" / "qdevice"
 ARBITRATOR = "192.0.2.100"
 
 FAST_LEASE_PRELUDE = f"""
+import runpy
 import sys
 from functools import partial
 from votequorum_ipc import qdevice
@@ -120,9 +121,7 @@ sys.path.insert(0, {str(EXAMPLES)!r})
 def lease_program(name: str) -> str:
     """Return the source of the program in the guide, or of an example."""
     if name != "the guide":
-        return FAST_LEASE_PRELUDE + (EXAMPLES / name).read_text().replace(
-            "from __future__ import annotations\n", ""
-        )
+        return FAST_LEASE_PRELUDE + f"runpy.run_path({str(EXAMPLES / name)!r}, run_name='__main__')"
     return FAST_LEASE_PRELUDE + code_blocks(GUIDE.read_text(), "python")[0]
 
 
