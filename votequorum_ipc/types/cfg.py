@@ -22,7 +22,8 @@ class LinkStatus(NamedTuple):
     """The local node's view of one link to a node (`struct corosync_knet_link_status_v1`).
 
     Attributes:
-        enabled: Whether the link is configured.
+        enabled: Whether corosync has created the link. That can fail for a configured link, as with SCTP on a
+            kernel without it.
         connected: Whether the link can carry traffic.
         dynconnected: Whether the link was activated by a peer with a dynamic address.
         mtu: The path MTU that knet has discovered, in bytes, or 0 if it is unknown.
@@ -50,8 +51,7 @@ class NodeStatus(NamedTuple):
         onwire_min: The lowest version of knet's wire protocol that is supported.
         onwire_max: The highest version that is supported.
         onwire_ver: The version in use.
-        link_status: Eight entries, indexed by link number. `enabled` is false for links that are not
-            configured.
+        link_status: Eight entries, indexed by link number. `enabled` is false for the unused ones.
     """
 
     version: int
