@@ -11,7 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-import trio
+from prometheus_client.parser import text_string_to_metric_families
 
 from harness.cluster import Cluster
 from harness.config import SLOW_TOTEM, Config, Device, Node
@@ -20,10 +20,9 @@ from harness.host import Process
 from harness.switch import address
 from harness.waiting import DEADLINE, eventually
 from tests.cli.command import votequorum_ipc
-from tests.cli.exporter.prometheus import firing_alerts, needs_prometheus
+from tests.cli.exporter.prometheus import alerts_for_scrapes, needs_prometheus
 from tests.conftest import StartCluster
 from tests.qdevice.support import require_program
-from votequorum_ipc.node.overview import Observer, Overview
 
 pytestmark = [needs_prometheus, pytest.mark.extended]
 
@@ -117,12 +116,11 @@ def device_votes(node: Daemon) -> dict[int, bool]:
 
 
 def alerts(cluster: Cluster, directory: Path) -> set[str]:
-    async def read(node: Daemon) -> Overview:
-        with node.namespace():
-            async with Observer(seconds=DEADLINE) as observer:
-                return await observer.read()
-
-    return firing_alerts({node.nodeid: trio.run(read, node) for node in cluster}, directory)
+    scrapes = {}
+    for node in cluster:
+        text = votequorum_ipc(node, "exporter", "--once", "--timeout", str(DEADLINE)).stdout
+        scrapes[node.nodeid] = text_string_to_metric_families(text)
+    return alerts_for_scrapes(scrapes, directory)
 
 
 def health(node: Daemon) -> str:
@@ -170,11 +168,15 @@ def test_prediction_holds(
             node.wait_ready()
             devices.start(node.nodeid)
 
-    # A lease that works on only some nodes looks like a device on standby.
+    # To the nodes on which it works, a lease that fails on other nodes looks like a device on standby.
     is_ok = voters == size or (voters > 0 and kind in ("lease", "standby"))
-    assert {line.split()[1] for line in lines} == {"OK" if is_ok else "WARNING"}, lines
-    assert bool(firing) != is_ok, firing
-    assert ("QuorumDeviceNotVoting" in firing) == any("not casting a vote" in line for line in lines)
+    lacks_store = [kind == "lease" and node.nodeid > voters for node in cluster]
+    assert ["cannot vote on this node" in line for line in lines] == lacks_store, lines
+    states = ["OK" if is_ok and not lacks else "WARNING" for lacks in lacks_store]
+    assert [line.split()[1] for line in lines] == states, lines
+    assert bool(firing) == ("WARNING" in states), firing
+    reports_device = any("not casting a vote" in line for line in lines) or any(lacks_store)
+    assert ("QuorumDeviceNotVoting" in firing) == reports_device
 
     always_survives = all(all(quorate) for quorate in outcomes.values())
     for line in lines:

@@ -4,10 +4,11 @@ import json
 import re
 import shutil
 import subprocess
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 import pytest
+from prometheus_client import Metric
 
 from harness.host import ROOT
 from tools.monitoring.document import alerts
@@ -23,8 +24,13 @@ needs_prometheus = pytest.mark.skipif(
 
 
 def firing_alerts(overviews: Mapping[int, Overview], directory: Path) -> set[str]:
+    """Like `alerts_for_scrapes`, with the metrics that the exporter derives from each node's overview."""
+    return alerts_for_scrapes({node: _scrape(overview) for node, overview in overviews.items()}, directory)
+
+
+def alerts_for_scrapes(scrapes: Mapping[int, Iterable[Metric]], directory: Path) -> set[str]:
     """Return the names of the alerts that fire if each node's metrics stay the same for an hour."""
-    series = [line for node, overview in overviews.items() for line in _series(f"node{node}", overview)]
+    series = [line for node, scrape in scrapes.items() for line in _series(f"node{node}", scrape)]
     # We tell promtool to expect no alerts, so it lists those that fire as failures.
     rules = [{"eval_time": f"{minutes}m", "alertname": name} for minutes in (12, 60) for name in alerts()]
     tests = [{"interval": "1m", "input_series": series, "alert_rule_test": rules}]
@@ -37,8 +43,12 @@ def firing_alerts(overviews: Mapping[int, Overview], directory: Path) -> set[str
     return firing
 
 
-def _series(instance: str, overview: Overview) -> Iterator[dict[str, str]]:
-    for family in CorosyncCollector(lambda: overview).collect():
+def _scrape(overview: Overview) -> Iterable[Metric]:
+    return CorosyncCollector(lambda: overview).collect()
+
+
+def _series(instance: str, scrape: Iterable[Metric]) -> Iterator[dict[str, str]]:
+    for family in scrape:
         for sample in family.samples:
             labels = {**sample.labels, "job": "c", "instance": instance}
             inside = ",".join(f"{key}={json.dumps(value)}" for key, value in labels.items())
