@@ -65,6 +65,9 @@ _QUERY_TIME: Final = 0.001
 _QUERY_DELAYS: Final = 5
 """How many times a slow daemon delays one query. The manual's "too short for a query" includes that time."""
 
+_CONNECT_DELAYS: Final = 120
+"""How many times a slow daemon delays the first query, which also reads the configuration."""
+
 _RECONNECT_DELAY: Final = 2.0
 """The maximum delay between two attempts to connect, in seconds."""
 
@@ -132,7 +135,8 @@ def expectations(plan: Plan, bounds: Bounds) -> Iterator[Expectation]:
     """Yield what the faults of a plan demand from its program."""
     episodes = [episode for episode in plan.episodes if episode.fault is not Fault.BRIEF_STALL]
     starts = [*(episode.start for episode in episodes), plan.end - SLACK]
-    yield Expectation(quorate=True, since=0, within=0, until=starts[0], cause="the start")
+    connect_time = _CONNECT_DELAYS * plan.request_delay
+    yield Expectation(quorate=True, since=0, within=connect_time, until=starts[0], cause="the start")
     settled_at = 0.0
     for episode, next_start in zip(episodes, starts[1:], strict=True):
         yield from _expectations_during(episode, plan, bounds)
