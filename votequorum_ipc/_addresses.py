@@ -25,8 +25,11 @@ KNOWN_SERVICES: Final = ("votequorum", "quorum", "cmap", "cfg", "cpg")
 "quorum"."""
 
 Address = str | os.PathLike[str] | socket.socket | None
-"""Where to find a service: None for the local corosync, "@name" for an abstract socket, a filesystem path, or
-a connected stream socket. In a string, "{service}" is replaced with the name of the service."""
+"""Where to find a service.
+
+Pass None for the local corosync, "@name" for an abstract socket, a filesystem path, or a connected stream
+socket. In a string, "{service}" is replaced with the name of the service.
+"""
 
 SUN_PATH_LENGTH: Final = 108
 """sizeof(sockaddr_un.sun_path) on Linux."""

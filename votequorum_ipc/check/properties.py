@@ -149,4 +149,4 @@ FLAPPING = Property(
 )
 
 BUILT_IN = (SPLIT_BRAIN, STUCK, FLAPPING)
-"""The built-in properties that the search looks for: "split brain", "stuck" and "flapping"."""
+"""The built-in properties "split brain", "stuck" and "flapping", which the search looks for."""

@@ -142,8 +142,8 @@ class Connection:
         If the call is cancelled, all responses are dropped.
 
         Returns:
-            One item per request, in order: its response, or the error that `request` would have raised. The
-            error is `TryAgain` if flow control blocked the request, or `Library` if the daemon disconnected
+            For each request, in order, its response or the error that `request` would have raised. The error
+            is `TryAgain` if flow control blocked the request, or `Library` if the daemon disconnected
             before responding.
 
         Raises:

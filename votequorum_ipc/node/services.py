@@ -1,7 +1,7 @@
 """Persistent connections that are opened on demand and reopened after a failure.
 
 `Reconnecting` implements this. It is used for the cfg and cmap connections in this module, and also by
-`node.watch` and `running.lock`.
+`node.watch` and `_running.lock`.
 
 During synchronization, corosync defers requests on existing connections, but still serves new connections. So
 if a request times out, we replace the connection. All connections to a node share one backoff: if corosync

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     import trio
 
 Vote = Callable[[View], Awaitable[bool] | bool]
-"""A vote callback: a function that takes a `View` and returns whether the device votes.
+"""A vote callback, which takes a `View` and returns whether the device votes.
 
 An async function is cancelled at the view's deadline. A regular function must not block. If the callback has
 a `reason` attribute that is a string, its value becomes `Ballot.reason`.
