@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import contextlib
+import contextvars
 import functools
+from unittest import mock
 
 import pytest
 import trio
@@ -84,8 +86,8 @@ def test_assertion_outside_check_withdraws_vote():
 # --- has_quorum ---
 
 
-async def prefer_node_1(node, address, votes):
-    """A device that uses the low-level calls. `votes` maps a node and a ring to the last accepted vote."""
+async def prefer_node_1(address):
+    """A device that uses the low-level calls."""
     while True:
         with contextlib.suppress(CsError):
             async with Votequorum.initialize(address=address) as votequorum:
@@ -95,7 +97,6 @@ async def prefer_node_1(node, address, votes):
                 while True:
                     with contextlib.suppress(MessageError, TryAgain):
                         await votequorum.qdevice_poll("device", 1 in ring.members, ring.ring_id)
-                        votes[node, ring.ring_id] = 1 in ring.members
                     with trio.move_on_after(2):
                         event = await votequorum.next_event()
                         if isinstance(event, NodelistNotification):
@@ -115,14 +116,6 @@ class MemoryStore:
             return False
         self.newest = (number, record)
         return True
-
-
-async def hold_lease(store, node, address, votes):
-    def report(ballot):
-        if ballot.vote is not None:
-            votes[node, ballot.ring_id] = ballot.vote
-
-    await run_qdevice("device", Lease(store), address=address, report=report)
 
 
 def has_quorum_is_right(votes, cluster):
@@ -148,12 +141,32 @@ def has_quorum_is_right(votes, cluster):
 
 
 def check_has_quorum(device, config, schedule):
-    application = prefer_node_1
-    if device == "lease":
-        application = functools.partial(hold_lease, MemoryStore())
-    check_application(
-        application, config, schedule, state_factory=dict, always=has_quorum_is_right, settle_time=3
-    )
+    votes = {}  # The last accepted vote, by node and ring.
+    current_node = contextvars.ContextVar("current_node")
+    store = MemoryStore()
+    poll = Votequorum.qdevice_poll
+
+    # `report` can be too late, because the device waits briefly for cmap after its poll.
+    async def recorded_poll(votequorum, name, cast_vote, ring_id):
+        await poll(votequorum, name, cast_vote, ring_id)
+        votes[current_node.get(), ring_id] = cast_vote
+
+    async def application(node, address, _votes):
+        current_node.set(node)
+        if device == "lease":
+            await run_qdevice("device", Lease(store), address=address)
+        else:
+            await prefer_node_1(address)
+
+    with mock.patch.object(Votequorum, "qdevice_poll", recorded_poll):
+        check_application(
+            application,
+            config,
+            schedule,
+            state_factory=lambda: votes,
+            always=has_quorum_is_right,
+            settle_time=3,
+        )
 
 
 @pytest.mark.parametrize(
@@ -166,6 +179,11 @@ def check_has_quorum(device, config, schedule):
 )
 def test_has_quorum_with_isolated_node(schedule):
     check_has_quorum("low-level", TWO_NODES, schedule)
+
+
+def test_has_quorum_while_peer_cannot_poll():
+    config = configuration(3, {"device": DeviceConfig(votes=1), "expected_votes": 4})
+    check_has_quorum("lease", config, [Happening("set_busy", (1, True)), Happening("pause", (2,))])
 
 
 @pytest.mark.thorough
