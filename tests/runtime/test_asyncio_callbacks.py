@@ -18,6 +18,7 @@ from harness.backends import TASKS, all_backends
 from harness.waiting import DEADLINE
 from votequorum_ipc import run_while_quorate
 from votequorum_ipc._runtime.backend import checkpoint, current, move_on_after
+from votequorum_ipc._runtime.tasks import run_with_background_task
 from votequorum_ipc.qdevice import Lease, run_qdevice
 
 pytestmark = pytest.mark.sweep
@@ -106,10 +107,11 @@ async def wait_forever():
 # --- The function cancels its own task, and never calls `uncancel` ---
 
 
-async def fail_in_task_group():
-    async def refuse():
-        raise ConnectionRefusedError
+async def refuse():
+    raise ConnectionRefusedError
 
+
+async def fail_in_task_group():
     with pytest.raises(ExceptionGroup):
         async with asyncio.TaskGroup() as group:
             group.create_task(refuse())
@@ -139,6 +141,25 @@ async def test_own_cancel_before_call(call, make_request):
     await make_request()
     await call(make_request)
     await take_turns()
+
+
+async def fail_in_work(cluster):
+    await call_as_work(cluster, refuse)
+
+
+async def fail_in_background(cluster):
+    await run_with_background_task(wait_forever, lambda cancel: refuse())
+
+
+@in_asyncio
+@pytest.mark.parametrize("fail", [fail_in_work, fail_in_background])
+async def test_error_after_own_cancel(threaded_pair, fail):
+    """Since Python 3.13, a `TaskGroup` that fails repeats every request, also one that was caught."""
+    await time_out()
+    with pytest.raises(ConnectionRefusedError):
+        await fail(threaded_pair)
+    await take_turns()
+    assert asyncio.current_task().cancelling() == 1
 
 
 @in_asyncio
@@ -809,6 +830,51 @@ async def test_cancellation_as_function_returns(threaded_pair, turns, uncancels)
     await asyncio.wait([task])
     await take_turns()
     assert accepted == [task.cancelled()]
+
+
+@in_asyncio
+@pytest.mark.parametrize("turns", range(8))
+@pytest.mark.parametrize("before", [take_turns, time_out])
+@pytest.mark.parametrize("is_nested", [False, True], ids=["alone", "nested"])
+async def test_cancellation_as_function_fails(threaded_pair, is_nested, before, turns):
+    """The caller gets the error, and then the cancellation, once."""
+
+    async def work():
+        call_from_outside(call_after, turns, task.cancel)
+        await refuse()
+
+    async def nested():
+        await call_as_work(threaded_pair, work)
+
+    async def main():
+        await before()
+        with pytest.raises(ConnectionRefusedError):
+            await call_as_work(threaded_pair, nested if is_nested else work)
+        with pytest.raises(asyncio.CancelledError):
+            await take_turns()
+        await take_turns()
+
+    task = asyncio.create_task(main())
+    await task
+
+
+@in_asyncio
+@pytest.mark.parametrize("turns", range(8))
+async def test_timeout_as_function_fails(threaded_pair, turns):
+    """A timeout withdraws its request when the error leaves its block."""
+
+    def expire():
+        with contextlib.suppress(RuntimeError):  # the block has exited
+            timeout.reschedule(0)
+
+    async def work():
+        call_from_outside(call_after, turns, expire)
+        await refuse()
+
+    with pytest.raises(ConnectionRefusedError):
+        async with asyncio.timeout(None) as timeout:
+            await call_as_work(threaded_pair, work)
+    await take_turns()
 
 
 @in_asyncio

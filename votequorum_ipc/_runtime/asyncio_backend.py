@@ -188,15 +188,54 @@ class _Tasks:
 
     async def __aenter__(self) -> TaskGroup:
         async with contextlib.AsyncExitStack() as stack:
-            scope = stack.enter_context(_Scope(INFINITY))
-            group = await stack.enter_async_context(asyncio.TaskGroup())
+            self._scope = stack.enter_context(_Scope(INFINITY))
+            self._group = await stack.enter_async_context(asyncio.TaskGroup())
             self._stack = stack.pop_all()
-        return lambda function, *args: group.create_task(function(*args)), scope.cancel
+        self._children: set[asyncio.Task[Any]] = set()
+        return self._start, self._scope.cancel
+
+    def _start(self, function: Callable[[*Args], Coroutine[Any, Any, Any]], *args: *Args) -> None:
+        child = self._group.create_task(function(*args))
+        self._children.add(child)
+        child.add_done_callback(self._children.discard)
 
     async def __aexit__(self, exc_type: type[BaseException] | None, *details: Any) -> bool | None:
         if exc_type is GeneratorExit:
             return False  # the task is being destroyed, and can't wait for its children
-        return await self._stack.__aexit__(exc_type, *details)
+        if sys.version_info < (3, 13) and exc_type is not None and issubclass(exc_type, Exception):
+            await self._stop_children()
+        try:
+            return await self._stack.__aexit__(exc_type, *details)
+        except BaseExceptionGroup:
+            if sys.version_info >= (3, 13):
+                await self._absorb_old_request()
+            raise
+
+    async def _stop_children(self) -> None:
+        """Before Python 3.13, a failed group drops a cancellation that arrives while its children exit."""
+        postpone_cancellation = _PostponedCancellation()
+        for child in self._children:
+            child.cancel()
+        cancelled = None
+        while self._children:
+            try:
+                await asyncio.wait(self._children)
+            except asyncio.CancelledError as error:
+                cancelled = error
+        if cancelled is not None:
+            with postpone_cancellation:
+                raise cancelled
+
+    async def _absorb_old_request(self) -> None:
+        """Since Python 3.13, a failed group repeats any request, even one that was caught before it began."""
+        task, old_requests = self._scope._task, self._scope._cancelling
+        if 0 < task.cancelling() <= old_requests:
+            with _PostponedCancellation():
+                try:
+                    await asyncio.sleep(0)
+                except asyncio.CancelledError:
+                    if task.cancelling() > old_requests:
+                        raise
 
 
 class _Edges:
