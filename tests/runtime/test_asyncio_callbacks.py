@@ -878,6 +878,38 @@ async def test_timeout_as_function_fails(threaded_pair, turns):
 
 
 @in_asyncio
+async def test_cancellation_before_function_fails(threaded_pair, monkeypatch):
+    """Ctrl-C cancels the running task, and the function raises before it could receive the error."""
+
+    async def main():
+        with pytest.raises(ConnectionRefusedError):
+            await call_as_work(threaded_pair, refuse)
+        await take_turns()
+
+    monkeypatch.setattr("votequorum_ipc._running.coroutine._report", lambda *_: task.cancel())
+    task = asyncio.create_task(main())
+    await asyncio.wait([task])
+    assert task.cancelled()
+
+
+@in_asyncio
+async def test_swallowed_stop_before_failed_poll(threaded_pair):
+    async def vote(view):
+        threaded_pair.kill(1)
+        call_from_outside(task.cancel)
+        with contextlib.suppress(asyncio.CancelledError):
+            await wait_forever()
+        return True
+
+    def report(ballot):
+        raise Voted
+
+    task = asyncio.create_task(run_qdevice("device", vote, address=threaded_pair.address(), report=report))
+    await asyncio.wait([task])
+    assert task.cancelled()
+
+
+@in_asyncio
 @pytest.mark.parametrize("turns", range(5))
 async def test_cancellation_as_function_starts(threaded_pair, monkeypatch, turns):
     running = []

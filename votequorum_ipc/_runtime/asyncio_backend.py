@@ -192,6 +192,10 @@ class _Tasks:
             self._group = await stack.enter_async_context(asyncio.TaskGroup())
             self._stack = stack.pop_all()
         self._children: set[asyncio.Task[Any]] = set()
+        task: Any = self._scope._task
+        # Ctrl-C can cancel a running task. asyncio has no public way to tell that the error is still to come.
+        self._old_requests = task.cancelling() - task._must_cancel
+        """The number of cancellation requests that were delivered before the group began."""
         return self._start, self._scope.cancel
 
     def _start(self, function: Callable[[*Args], Coroutine[Any, Any, Any]], *args: *Args) -> None:
@@ -228,13 +232,13 @@ class _Tasks:
 
     async def _absorb_old_request(self) -> None:
         """Since Python 3.13, a failed group repeats any request, even one that was caught before it began."""
-        task, old_requests = self._scope._task, self._scope._cancelling
-        if 0 < task.cancelling() <= old_requests:
+        task = self._scope._task
+        if 0 < task.cancelling() <= self._old_requests:
             with _PostponedCancellation():
                 try:
                     await asyncio.sleep(0)
                 except asyncio.CancelledError:
-                    if task.cancelling() > old_requests:
+                    if task.cancelling() > self._old_requests:
                         raise
 
 

@@ -218,12 +218,17 @@ class _VotingLoop:
         connection_error: CsError | None = None
         has_decided = False
 
-        async def decide_and_cast() -> Ballot:
-            nonlocal has_decided
+        async def decide_and_cast() -> Ballot | None:
+            nonlocal has_decided, connection_error
             ballot = await self._call_vote(view)
             has_decided = True
             # Don't wait for the other task to exit first. In a slow event loop, the vote would be too old.
-            return await self._cast(ballot, view)
+            try:
+                return await self._cast(ballot, view)
+            except CsError as error:
+                # A cancellation that the callback has caught is only raised again if we return.
+                connection_error = error
+                return None
 
         async def watch_membership(cancel_decision: Callable[[], object]) -> None:
             nonlocal cancel_reason, connection_error
