@@ -14,6 +14,7 @@ from typing import cast
 import pytest
 from click.testing import CliRunner
 
+from harness import installation
 from harness.backends import LOOPS_IMPORTED, WATCH_IMPORTS
 from harness.cluster import Cluster
 from harness.config import PLAIN_TOTEM, Config, Node
@@ -114,6 +115,8 @@ def test_sctp_link_without_sctp_is_down(start_cluster: StartCluster) -> None:
     with contextlib.suppress(OSError):
         socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_SCTP).close()
         pytest.skip("the kernel has SCTP")
+    if installation.version() >= (3, 1, 8):
+        pytest.skip("corosync exits if it can't create a link at startup")
     interface = [("linknumber", 1), ("knet_transport", "sctp")]
     pair = start_cluster(Config(nodes=PAIR.nodes, knet=True, totem={"interface": interface}))
     code, shown = links(pair[1], True, False)

@@ -5,7 +5,7 @@ compare successive results. If a link went down and recovered between two polls,
 count has increased. We treat a link as connected only if it can carry data. This is stricter than knet's own
 flag, which only shows that heartbeats get through.
 
-If knet can't create a link, as for SCTP on a kernel without it, corosync logs an error and runs without the
+If knet can't create a link, as for SCTP on a kernel without it, corosync before 3.1.8 starts without the
 link. cfg then omits it, so we add it from the node list, as a link that is neither enabled nor connected.
 """
 
