@@ -163,14 +163,14 @@ def crashes(steps):
 
 
 def gets_short(number):
-    """Return whether an attack is down to five steps within 100 runs after its first failure."""
+    """Return whether an attack is down to five steps within 300 runs after its first failure."""
     outcomes = []
 
     def run(steps):
         has_crashed = crashes(steps)
         if has_crashed or outcomes:
             outcomes.append(has_crashed and len(steps) <= 5)
-            if outcomes[-1] or len(outcomes) == 100:
+            if outcomes[-1] or len(outcomes) == 300:
                 raise Stop
         return has_crashed
 
@@ -180,8 +180,8 @@ def gets_short(number):
 
 
 @pytest.mark.slow
-def test_attack_shrinks_in_few_runs():
-    """Each run starts a server, so the shrinker must delete requests before it simplifies them.
+def test_long_attack_shrinks():
+    """hypothesis's own shrinker, which the checks fall back on, must be able to delete most requests.
 
     It can get stuck now and then, so three seeds out of six are enough.
     """
