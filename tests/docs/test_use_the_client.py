@@ -150,6 +150,7 @@ def test_example_votes_and_unregisters(start_daemon, transport):
 
 
 RENAME_AFTER_POLL = """
+import trio
 from votequorum_ipc import Votequorum
 
 qdevice_poll = Votequorum.qdevice_poll
@@ -157,6 +158,9 @@ qdevice_poll = Votequorum.qdevice_poll
 async def poll_and_rename(vq, name, **options):
     await qdevice_poll(vq, name, **options)
     await vq.qdevice_update(name, "renamed")
+    # corosync responds before the name has changed, and accepts the old name until then.
+    while (await vq.getinfo()).qdevice_name != "renamed":
+        await trio.sleep(0.005)
 
 Votequorum.qdevice_poll = poll_and_rename
 """
