@@ -24,7 +24,7 @@ DEVICE_NAME = "example"
 
 async def unregister(vq: Votequorum) -> None:
     # A registration outlives the connection, so remove it even after Ctrl-C.
-    with trio.move_on_after(5) as cleanup:
+    with trio.fail_after(5) as cleanup:
         cleanup.shield = True
         await vq.qdevice_unregister(DEVICE_NAME)
 

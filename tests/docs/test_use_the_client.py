@@ -174,6 +174,24 @@ def test_failed_cleanup_is_reported(start_daemon):
     assert "InvalidParam" in result.stderr
 
 
+HANG_IN_UNREGISTER = """
+import trio
+from votequorum_ipc import Votequorum
+
+async def hang(vq, name):
+    await trio.sleep_forever()
+
+Votequorum.qdevice_unregister = hang
+"""
+
+
+def test_cleanup_timeout_is_reported(start_daemon):
+    node = start_daemon(Config(nodes=(Node(1), Node(2, "127.0.0.2")), device=Device(votes=None)))
+    result = node.run([sys.executable, "-c", HANG_IN_UNREGISTER + EXAMPLE.read_text()])
+    assert result.returncode == 1
+    assert "TooSlowError" in result.stderr
+
+
 def test_device_has_unknown_state_in_events(start_daemon):
     node = start_daemon(Config(nodes=(Node(1), Node(2, "127.0.0.2")), device=Device(votes=None)))
     with node.host.namespace(), blocking.Votequorum.initialize() as vq:
