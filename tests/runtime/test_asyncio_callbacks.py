@@ -19,7 +19,7 @@ from harness.waiting import DEADLINE
 from votequorum_ipc import run_while_quorate
 from votequorum_ipc._runtime.backend import checkpoint, current, move_on_after
 from votequorum_ipc._runtime.tasks import run_with_background_task
-from votequorum_ipc.qdevice import Lease, run_qdevice
+from votequorum_ipc.qdevice import Lease, QuorumDevice, run_qdevice
 
 pytestmark = pytest.mark.sweep
 
@@ -910,6 +910,103 @@ async def test_swallowed_stop_before_failed_poll(threaded_pair):
 
 
 @in_asyncio
+async def test_swallowed_stop_skips_poll(threaded_pair, monkeypatch):
+    """The poll would hang for as long as corosync does."""
+    polled = []
+
+    async def cast(device, vote, view):
+        polled.append(vote)
+
+    monkeypatch.setattr(QuorumDevice, "cast", cast)
+    task = await Service(swallows=True).start(partial(call_as_vote, threaded_pair))
+    task.cancel()
+    await asyncio.wait([task])
+    assert task.cancelled()
+    assert not polled
+
+
+@in_asyncio
+@pytest.mark.parametrize("call", [call_as_work, call_directly], ids=["work", "plain"])
+async def test_error_in_cleanup_replaces_cancellation(threaded_pair, call):
+    """A second `CancelledError` would abort the caller's own cleanup, and hide the error."""
+
+    async def work():
+        call_from_outside(task.cancel)
+        try:
+            await wait_forever()
+        finally:
+            await refuse()
+
+    async def main():
+        try:
+            await call(threaded_pair, work)
+        finally:
+            await take_turns()
+
+    task = asyncio.create_task(main())
+    with pytest.raises(ConnectionRefusedError):
+        await task
+
+
+@in_asyncio
+@pytest.mark.parametrize("turns", range(8))
+async def test_cancellation_as_background_fails(turns):
+    """A device reconnects after such an error, so the cancellation must follow it."""
+
+    async def work():
+        try:
+            await wait_forever()
+        finally:
+            await take_turns()
+
+    async def background(cancel_work):
+        call_from_outside(call_after, turns, task.cancel)
+        await refuse()
+
+    async def main():
+        with pytest.raises(ConnectionRefusedError):
+            await run_with_background_task(work, background)
+        with pytest.raises(asyncio.CancelledError):
+            await take_turns()
+        await take_turns()
+
+    task = asyncio.create_task(main())
+    await task
+
+
+@in_asyncio
+async def test_pending_cancellation_leaves_scope():
+    """Ctrl-C cancels the running task, so the request can be older than the scope that it is raised in."""
+
+    async def main():
+        task.cancel()
+        with move_on_after(0):
+            try:
+                await wait_forever()
+            finally:
+                await take_turns()  # the scope expires here at the latest
+
+    task = asyncio.create_task(main())
+    await asyncio.wait([task])
+    assert task.cancelled()
+
+
+@in_asyncio
+async def test_swallowed_pending_cancellation_is_raised():
+    async def main():
+        task.cancel()
+        await current().isolated(swallow)
+
+    async def swallow():
+        with contextlib.suppress(asyncio.CancelledError):
+            await wait_forever()
+
+    task = asyncio.create_task(main())
+    await asyncio.wait([task])
+    assert task.cancelled()
+
+
+@in_asyncio
 @pytest.mark.parametrize("turns", range(5))
 async def test_cancellation_as_function_starts(threaded_pair, monkeypatch, turns):
     running = []
@@ -950,6 +1047,19 @@ async def test_anyio_shield_protects_cleanup(call, anyio):
         await call(function)
     assert scope.cancelled_caught
     assert finished
+
+
+@in_asyncio
+@pytest.mark.parametrize("turns", range(8))
+async def test_anyio_cancels_as_function_returns(call, anyio, turns):
+    async def function():
+        call_from_outside(call_after, turns, scope.cancel)
+
+    with anyio.CancelScope() as scope:
+        await call(function)
+        await wait_forever()
+    assert scope.cancelled_caught
+    await take_turns()
 
 
 @in_asyncio

@@ -17,9 +17,10 @@ import sys
 import types
 import weakref
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Hashable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Final, Self
+from typing import TYPE_CHECKING, Any, Final, NoReturn, Self
 
-from .asyncio_isolation import call_isolated
+from .._util.exception_groups import reraise
+from .asyncio_isolation import call_isolated, delivered_requests
 from .backend_protocol import INFINITY, Args, Event, Result, TaskGroup
 from .borrowed import BorrowedModule
 from .polling import TemporaryEpoll
@@ -55,8 +56,8 @@ class _Scope:
         if task is None:
             raise RuntimeError("this coroutine must be awaited inside an asyncio task")
         self._task = task
-        self._cancelling = task.cancelling()
-        """The number of cancellation requests that were pending before this scope was entered."""
+        self._cancelling = delivered_requests(task)
+        """The number of cancellation requests that were delivered before this scope was entered."""
         self._context = contextvars.copy_context()
         """Attributes our request to the code that entered the scope; see `asyncio_isolation`."""
         if self._seconds < INFINITY:
@@ -117,6 +118,10 @@ class _PostponedCancellation:
     def __exit__(self, exc_type: object, error: BaseException | None, traceback: object) -> bool:
         if self._is_cancelled_already or not isinstance(error, asyncio.CancelledError):
             return False
+        self.postpone(error)
+        return True
+
+    def postpone(self, error: asyncio.CancelledError) -> None:
         loop = self._task.get_loop()
         loop.call_soon(_postponing_tasks.pop, self._task, None)
         # anyio repeats its own cancellations, and ours would break through its shields.
@@ -125,7 +130,6 @@ class _PostponedCancellation:
             self._cancelling = min(self._cancelling, self._task.cancelling() - 1)
             loop.call_soon(self._cancel_again, *error.args[:1])
         _postponing_tasks[self._task] = self._cancelling
-        return True
 
     def _cancel_again(self, message: object = None) -> None:
         # A timeout withdraws its request when the error leaves its block.
@@ -181,65 +185,81 @@ class _Lock:
 
 
 class _Tasks:
-    """A task group that can be cancelled.
+    """A task group that can be cancelled. If it fails, the caller gets its errors, and then any cancellation.
+
+    A failing `asyncio.TaskGroup` drops a cancellation before Python 3.13. Since then, it repeats even one
+    that the program has caught.
 
     This is not an async generator, because `shutdown_asyncgens` would close it while its task is pending.
     """
 
-    async def __aenter__(self) -> TaskGroup:
-        async with contextlib.AsyncExitStack() as stack:
-            self._scope = stack.enter_context(_Scope(INFINITY))
-            self._group = await stack.enter_async_context(asyncio.TaskGroup())
-            self._stack = stack.pop_all()
+    def __init__(self) -> None:
+        self._scope = _Scope(INFINITY)
+        self._postponement = _PostponedCancellation()
         self._children: set[asyncio.Task[Any]] = set()
-        task: Any = self._scope._task
-        # Ctrl-C can cancel a running task. asyncio has no public way to tell that the error is still to come.
-        self._old_requests = task.cancelling() - task._must_cancel
-        """The number of cancellation requests that were delivered before the group began."""
-        return self._start, self._scope.cancel
+        self._errors: list[BaseException] = []
+        self._is_cancelled = False
+
+    async def __aenter__(self) -> TaskGroup:
+        self._scope.__enter__()
+        return self._start, self._cancel
 
     def _start(self, function: Callable[[*Args], Coroutine[Any, Any, Any]], *args: *Args) -> None:
-        child = self._group.create_task(function(*args))
+        child = asyncio.create_task(function(*args))
         self._children.add(child)
-        child.add_done_callback(self._children.discard)
+        child.add_done_callback(self._on_child_exit)
 
-    async def __aexit__(self, exc_type: type[BaseException] | None, *details: Any) -> bool | None:
-        if exc_type is GeneratorExit:
-            return False  # the task is being destroyed, and can't wait for its children
-        if sys.version_info < (3, 13) and exc_type is not None and issubclass(exc_type, Exception):
-            await self._stop_children()
-        try:
-            return await self._stack.__aexit__(exc_type, *details)
-        except BaseExceptionGroup:
-            if sys.version_info >= (3, 13):
-                await self._absorb_old_request()
-            raise
+    def _on_child_exit(self, child: asyncio.Task[Any]) -> None:
+        self._children.remove(child)
+        error = None if child.cancelled() else child.exception()
+        if error is not None:
+            self._errors.append(error)
+            self._cancel()
 
-    async def _stop_children(self) -> None:
-        """Before Python 3.13, a failed group drops a cancellation that arrives while its children exit."""
-        postpone_cancellation = _PostponedCancellation()
+    def _cancel(self) -> None:
+        if self._is_cancelled:
+            return  # a second request would interrupt the children's cleanup
+        self._is_cancelled = True
+        self._scope.cancel()
         for child in self._children:
             child.cancel()
-        cancelled = None
+
+    async def __aexit__(
+        self, exc_type: type[BaseException] | None, error: BaseException | None, traceback: object
+    ) -> bool:
+        if exc_type is GeneratorExit:
+            return False  # the task is being destroyed, and can't wait for its children
+
+        # After the scope has exited, every cancellation is the caller's.
+        cancellation = None
+        is_caught = self._scope.__exit__(exc_type)
+        if error is not None and not is_caught:
+            self._cancel()
+            if isinstance(error, asyncio.CancelledError):
+                cancellation = error
+            else:
+                self._errors.append(error)
+
         while self._children:
             try:
                 await asyncio.wait(self._children)
-            except asyncio.CancelledError as error:
-                cancelled = error
-        if cancelled is not None:
-            with postpone_cancellation:
-                raise cancelled
+            except asyncio.CancelledError as later:
+                self._cancel()
+                cancellation = cancellation or later
 
-    async def _absorb_old_request(self) -> None:
-        """Since Python 3.13, a failed group repeats any request, even one that was caught before it began."""
-        task = self._scope._task
-        if 0 < task.cancelling() <= self._old_requests:
-            with _PostponedCancellation():
-                try:
-                    await asyncio.sleep(0)
-                except asyncio.CancelledError:
-                    if task.cancelling() > self._old_requests:
-                        raise
+        if self._errors:
+            self._raise_errors(cancellation)
+        if cancellation is not None:
+            reraise(cancellation)
+        return is_caught
+
+    def _raise_errors(self, cancellation: asyncio.CancelledError | None) -> NoReturn:
+        for error in self._errors:
+            if isinstance(error, KeyboardInterrupt | SystemExit):
+                reraise(error)  # asyncio doesn't recognize these in a group
+        if cancellation is not None:
+            self._postponement.postpone(cancellation)
+        raise BaseExceptionGroup("errors in a task group", self._errors) from None
 
 
 class _Edges:
@@ -391,8 +411,8 @@ class AsyncioBackend:
                 raise cancelled
         task.result()
 
-    async def isolated(self, function: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        await call_isolated(function)
+    async def isolated(self, function: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
+        return await call_isolated(function)
 
     def call_protected(self, function: Callable[[*Args], None], /, *args: *Args) -> None:
         function(*args)

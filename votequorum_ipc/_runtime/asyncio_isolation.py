@@ -32,6 +32,7 @@ from types import FrameType
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from .._util.exception_groups import reraise
+from .backend_protocol import Result
 from .borrowed import BorrowedModule
 
 if TYPE_CHECKING:
@@ -42,22 +43,32 @@ else:
 _enclosing_calls: Final = contextvars.ContextVar[tuple[object, ...]]("enclosing_calls", default=())
 
 
-async def call_isolated(function: Callable[[], Coroutine[Any, Any, None]]) -> None:
+def delivered_requests(task: asyncio.Task[Any]) -> int:
+    """Count the running task's cancellation requests, without one whose error is yet to be raised.
+
+    Ctrl-C can cancel a task while it runs. asyncio has no public way to tell that the error is still to come.
+    """
+    is_pending: bool = task._must_cancel  # type: ignore[attr-defined]
+    return max(0, task.cancelling() - is_pending)
+
+
+async def call_isolated(function: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
     """Implement `Backend.isolated`."""
     task = asyncio.current_task()
     assert task is not None
-    requests_before = task.cancelling()
+    requests_before = delivered_requests(task)
     requests = _Requests(task)
     with _override(task, "cancel", requests.cancel), _override(task, "uncancel", requests.uncancel):
         token = _enclosing_calls.set((*_enclosing_calls.get(), requests.call_id))
         try:
-            await _ObservedCoroutine(function(), requests.on_resume)
+            result: Result = await _ObservedCoroutine(function(), requests.on_resume)
         finally:
             requests.withdraw_caught(sys.exception())
             with contextlib.suppress(ValueError):  # a pending task is destroyed in another context
                 _enclosing_calls.reset(token)
     if requests.external_error is not None and task.cancelling() > requests_before:
         reraise(requests.external_error)
+    return result
 
 
 class _Requests:
@@ -70,7 +81,7 @@ class _Requests:
         self._task = task
         self._cancel = task.cancel
         self._uncancel = task.uncancel
-        self._external = task.cancelling()
+        self._external = delivered_requests(task)
         """The number of other requests that we know of."""
         self._internal = 0
         """The function's calls of `cancel`, minus its calls of `uncancel`."""
@@ -130,11 +141,11 @@ class _Requests:
         return count
 
 
-class _ObservedCoroutine(Awaitable[None], Generator[Any, Any, None]):
+class _ObservedCoroutine(Awaitable[Result], Generator[Any, Any, Result]):
     """Calls `on_resume` before each step of a coroutine, with the error that is thrown into it, if any."""
 
     def __init__(
-        self, coroutine: Coroutine[Any, Any, None], on_resume: Callable[[BaseException | None], None]
+        self, coroutine: Coroutine[Any, Any, Result], on_resume: Callable[[BaseException | None], None]
     ) -> None:
         self._coroutine = coroutine
         self._on_resume = on_resume

@@ -109,7 +109,7 @@ class Backend(Protocol):
         An exception from the function comes first.
         """
 
-    async def isolated(self, function: Callable[[], Coroutine[Any, Any, None]]) -> None:
+    async def isolated(self, function: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
         """Await a function in this task, and hide the cancellations that it both causes and catches.
 
         Any other cancellation stays in effect, even if the function swallows it.

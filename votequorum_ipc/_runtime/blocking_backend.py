@@ -505,8 +505,8 @@ class BlockingBackend:
         finally:
             run.scope = outer_scope
 
-    async def isolated(self, function: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        await function()
+    async def isolated(self, function: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
+        return await function()
 
     def call_protected(self, function: Callable[[*Args], None], /, *args: *Args) -> None:
         function(*args)

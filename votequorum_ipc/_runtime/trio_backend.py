@@ -113,8 +113,8 @@ class TrioBackend:
         with trio.CancelScope(shield=True):
             await function()
 
-    async def isolated(self, function: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        await function()
+    async def isolated(self, function: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
+        return await function()
 
     def is_error_in_flight(self) -> bool:
         return sys.exception() is not None

@@ -26,7 +26,7 @@ from functools import partial
 from inspect import isawaitable
 from typing import TYPE_CHECKING, Final, NoReturn
 
-from .._runtime.backend import move_on_after
+from .._runtime.backend import current, move_on_after
 from .._runtime.tasks import run_with_background_task
 from .._util.printing import printable
 from ..errors import Access, CsError, Library, MessageError, QueueFull, Timeout, TryAgain
@@ -218,17 +218,13 @@ class _VotingLoop:
         connection_error: CsError | None = None
         has_decided = False
 
-        async def decide_and_cast() -> Ballot | None:
-            nonlocal has_decided, connection_error
-            ballot = await self._call_vote(view)
+        async def decide_and_cast() -> Ballot:
+            nonlocal has_decided
+            # If the callback catches a cancellation, raise it again before the poll, which can fail or hang.
+            ballot = await current().isolated(partial(self._call_vote, view))
             has_decided = True
             # Don't wait for the other task to exit first. In a slow event loop, the vote would be too old.
-            try:
-                return await self._cast(ballot, view)
-            except CsError as error:
-                # A cancellation that the callback has caught is only raised again if we return.
-                connection_error = error
-                return None
+            return await self._cast(ballot, view)
 
         async def watch_membership(cancel_decision: Callable[[], object]) -> None:
             nonlocal cancel_reason, connection_error
