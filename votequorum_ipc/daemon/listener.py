@@ -265,6 +265,8 @@ def _listen(target: bytes | str, description: str) -> socket.socket:
             if isinstance(target, str):
                 # As in libqb, access is controlled by the client's credentials rather than the file mode.
                 Path(target).chmod(0o777)
+            # Accepted sockets inherit this. The client's request can arrive before we could set it on them.
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
             sock.listen(BACKLOG)
         except OSError as error:
             if error.errno == errno.EADDRINUSE:
