@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
+import math
 import signal
 import sys
 from functools import partial
@@ -678,6 +679,60 @@ async def test_swallowed_stop_during_timeout(call_in_library):
 
     with pytest.raises(asyncio.CancelledError, match="stop"):
         await asyncio.create_task(call_in_library(function))
+
+
+@in_asyncio
+@pytest.mark.parametrize("make_request", [time_out, fail_in_task_group])
+async def test_stop_after_own_cancel_is_counted(call_in_library, make_request):
+    """Nested calls must not each withdraw the function's request, and so the caller's too."""
+
+    async def function():
+        await make_request()
+        call_from_outside(task.cancel)
+        await wait_forever()
+
+    task = asyncio.create_task(call_in_library(function))
+    await asyncio.wait([task])
+    assert task.cancelled()
+    assert task.cancelling() == 1
+
+
+@in_asyncio
+async def test_stop_through_expired_scope_is_counted(call_in_library):
+    """The scope's own error is suppressed, as when a cleanup has to wait for a thread."""
+
+    async def function():
+        with move_on_after(math.inf) as scope:
+            try:
+                call_from_outside(task.cancel)
+                await wait_forever()
+            finally:
+                scope.cancel()
+                with contextlib.suppress(asyncio.CancelledError):
+                    await wait_forever()
+
+    task = asyncio.create_task(call_in_library(function))
+    await asyncio.wait([task])
+    assert task.cancelled()
+    assert task.cancelling() == 1
+
+
+@in_asyncio
+async def test_shielded_error_is_not_logged():
+    """Since Python 3.14, a cancelled `asyncio.shield` reports the error to the loop's handler."""
+    reports = []
+    asyncio.get_running_loop().set_exception_handler(lambda loop, context: reports.append(context))
+
+    async def clean_up():
+        task.cancel()
+        await take_turns()
+        await refuse()
+
+    task = asyncio.create_task(current().shielded(clean_up))
+    with pytest.raises(ConnectionRefusedError):
+        await task
+    await take_turns()
+    assert not reports
 
 
 @in_asyncio

@@ -20,7 +20,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Generator, Hashable,
 from typing import TYPE_CHECKING, Any, Final, NoReturn, Self
 
 from .._util.exception_groups import reraise
-from .asyncio_isolation import call_isolated, delivered_requests
+from .asyncio_isolation import call_isolated, delivered_requests, withdraw_own_request
 from .backend_protocol import INFINITY, Args, Event, Result, TaskGroup
 from .borrowed import BorrowedModule
 from .polling import TemporaryEpoll
@@ -87,7 +87,7 @@ class _Scope:
     def __exit__(self, exc_type: type[BaseException] | None, *_: object) -> bool:
         if self._timer is not None:
             self._timer.cancel()
-        if self._expired and self._task.uncancel() <= self._cancelling:
+        if self._expired and withdraw_own_request(self._task) <= self._cancelling:
             self.cancelled_caught = exc_type is asyncio.CancelledError
         self._expired = True  # ignore cancel() calls after the block has exited
         return self.cancelled_caught
@@ -399,11 +399,9 @@ class AsyncioBackend:
         cancelled = None
         while not task.done():
             try:
-                await asyncio.shield(task)
+                await asyncio.wait([task])
             except asyncio.CancelledError as error:
                 cancelled = error
-            except BaseException:
-                pass  # task.result() raises it below
         if cancelled is not None and not task.cancelled():
             if task.exception() is None:
                 raise cancelled

@@ -52,6 +52,21 @@ def delivered_requests(task: asyncio.Task[Any]) -> int:
     return max(0, task.cancelling() - is_pending)
 
 
+def withdraw_own_request(task: asyncio.Task[Any]) -> int:
+    """`task.uncancel` for our cancel scopes, whose requests are internal, whichever error is in flight."""
+    for requests in _active_calls(task):
+        requests.forget_latest()
+    return type(task).uncancel(task)
+
+
+def _active_calls(task: asyncio.Task[Any]) -> Iterator[_Requests]:
+    """Yield the `_Requests` of the nested calls in a task, each of which has wrapped its `uncancel`."""
+    uncancel = task.uncancel
+    while isinstance(requests := getattr(uncancel, "__self__", None), _Requests):
+        yield requests
+        uncancel = requests._uncancel
+
+
 async def call_isolated(function: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
     """Implement `Backend.isolated`."""
     task = asyncio.current_task()
@@ -98,14 +113,18 @@ class _Requests:
 
     def uncancel(self) -> int:
         if self._is_internal() and self._task.cancelling():
-            self._internal -= 1
-            if self._undelivered:
-                self._undelivered -= 1
-            elif self._delivered:
-                self._delivered.popitem()
+            self.forget_latest()
         elif self._external:
             self._external -= 1
         return self._uncancel()
+
+    def forget_latest(self) -> None:
+        """Record that the latest internal request is being withdrawn."""
+        self._internal -= 1
+        if self._undelivered:
+            self._undelivered -= 1
+        elif self._delivered:
+            self._delivered.popitem()
 
     def on_resume(self, error: BaseException | None) -> None:
         """Attribute the new requests to the error that is being thrown into the function, if any."""
@@ -123,7 +142,10 @@ class _Requests:
         """Withdraw the internal requests that the function has caught, given the error that it exits with."""
         caught = self._internal - self._undelivered - self._delivered_by(error)
         for _ in range(caught):
-            self._uncancel()
+            # An enclosing call's `uncancel` could mistake the request for external, and withdraw it again.
+            for requests in _active_calls(self._task):
+                requests._internal -= 1
+            type(self._task).uncancel(self._task)
 
     def _is_internal(self) -> bool:
         """Return whether the running call of `cancel` or `uncancel` is about an internal request."""
