@@ -718,6 +718,40 @@ async def test_stop_through_expired_scope_is_counted(call_in_library):
 
 
 @in_asyncio
+async def test_uncancel_of_scope_spares_caller(call_in_library):
+    async def function():
+        with move_on_after(0), contextlib.suppress(asyncio.CancelledError):
+            try:
+                await wait_forever()
+            finally:
+                asyncio.current_task().uncancel()
+        await time_out()
+
+    await call_in_library(function)
+    assert asyncio.current_task().cancelling() == 0
+
+
+@in_asyncio
+async def test_swallowed_stop_with_nested_own_cancel(call_in_library):
+    """One error delivers both the caller's request and that of the inner function."""
+
+    async def inner():
+        call_from_outside(task.cancel)
+        call_after(1, task.cancel)
+        with contextlib.suppress(asyncio.CancelledError):
+            await wait_forever()
+
+    async def outer():
+        await time_out()
+        await current().isolated(inner)
+
+    task = asyncio.create_task(call_in_library(outer))
+    await asyncio.wait([task])
+    assert task.cancelled()
+    assert task.cancelling() == 1
+
+
+@in_asyncio
 async def test_shielded_error_is_not_logged():
     """Since Python 3.14, a cancelled `asyncio.shield` reports the error to the loop's handler."""
     reports = []

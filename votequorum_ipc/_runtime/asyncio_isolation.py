@@ -54,8 +54,9 @@ def delivered_requests(task: asyncio.Task[Any]) -> int:
 
 def withdraw_own_request(task: asyncio.Task[Any]) -> int:
     """`task.uncancel` for our cancel scopes, whose requests are internal, whichever error is in flight."""
-    for requests in _active_calls(task):
-        requests.forget_latest()
+    if task.cancelling():  # the function may have withdrawn our request already
+        for requests in _active_calls(task):
+            requests.forget_latest()
     return type(task).uncancel(task)
 
 
@@ -146,6 +147,12 @@ class _Requests:
             for requests in _active_calls(self._task):
                 requests._internal -= 1
             type(self._task).uncancel(self._task)
+        if caught > 0 and error is None and self.external_error is not None:
+            # `call_isolated` may raise this error again, but the withdrawn requests are no longer behind it.
+            withdrawn = self._delivered.get(self.external_error, 0)
+            for requests in _active_calls(self._task):
+                if self.external_error in requests._delivered:
+                    requests._delivered[self.external_error] -= withdrawn
 
     def _is_internal(self) -> bool:
         """Return whether the running call of `cancel` or `uncancel` is about an internal request."""
