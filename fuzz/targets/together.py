@@ -32,7 +32,7 @@ from votequorum_ipc._addresses import KNOWN_SERVICES
 from votequorum_ipc.fuzzing.attacker import Attacker
 from votequorum_ipc.strategies.attacks import describe, without_excluded
 from votequorum_ipc.strategies.messages import Frame, valid
-from votequorum_ipc.strategies.steps import Close, Connect, Handshake, Send, Step
+from votequorum_ipc.strategies.steps import Close, Connect, Handshake, Pause, Send, Step
 from votequorum_ipc.wire import Kind
 from votequorum_ipc.wire.votequorum import QDEVICE_REGISTER
 
@@ -49,13 +49,13 @@ _CONNECTIONS_PER_CLIENT: Final = 2
 
 
 def _number(step: Step) -> int:
-    """Return a step's connection number. `Handshake` steps don't have one, but we never generate them."""
-    assert not isinstance(step, Handshake)
+    """Return a step's connection number. We never generate the steps that don't have one."""
+    assert not isinstance(step, Handshake | Pause)
     return step.connection
 
 
 def _shifted(step: Step, by: int) -> Step:
-    assert not isinstance(step, Handshake)
+    assert not isinstance(step, Handshake | Pause)
     return replace(step, connection=step.connection + by)
 
 

@@ -21,6 +21,7 @@ from votequorum_ipc.strategies.cases import (
     Close,
     Connect,
     Handshake,
+    Pause,
     Poke,
     PokeData,
     Post,
@@ -117,6 +118,13 @@ def test_truncate_resizes_file(after, part):
 )
 def test_step_changes_control_block(after, step):
     assert word(after(step, transport="socket").request, offset_of(CONTROL_BLOCK, "request.sent")) == 5
+
+
+def test_pause_sleeps(attacker, monkeypatch):
+    sleeps = []
+    monkeypatch.setattr(attacker_module.time, "sleep", sleeps.append)
+    attacker.perform([Pause(5)])
+    assert sleeps == [5]
 
 
 def test_close_disconnects(after):

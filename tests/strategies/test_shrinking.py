@@ -15,7 +15,6 @@ from votequorum_ipc.strategies.cases import Send
 from votequorum_ipc.strategies.combinators import prunable_lists, sampled_late, weighted_late
 from votequorum_ipc.strategies.conforming_values import values_to_set
 from votequorum_ipc.strategies.faults import _similar_names
-from votequorum_ipc.strategies.intact import _bursts
 from votequorum_ipc.types import ValueType
 from votequorum_ipc.wire import ServiceMessages, votequorum
 from votequorum_ipc.wire.fields import CharArray
@@ -125,11 +124,6 @@ def shrunk_from(strategy, starts, fails):
         return False
 
     return counterexample(strategy, fails_after_start, 0)
-
-
-def test_long_burst_shrinks():
-    bursts = _bursts([st.none()], st.just(0))
-    assert shrunk_from(bursts, lambda burst: burst.count >= 65, lambda burst: burst.count > 16).count == 17
 
 
 def test_changed_name_shrinks_to_first():

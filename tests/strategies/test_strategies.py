@@ -52,7 +52,16 @@ from votequorum_ipc.strategies.clusters import starts
 from votequorum_ipc.strategies.messages import MESSAGES, layouts
 from votequorum_ipc.strategies.mutations import mutation_sites
 from votequorum_ipc.strategies.rings import Write
-from votequorum_ipc.strategies.steps import HONEST_SIZE, Close, Connect, Send, Step, Truncate
+from votequorum_ipc.strategies.steps import (
+    HONEST_SIZE,
+    Close,
+    Connect,
+    Pause,
+    ReadEvents,
+    Send,
+    Step,
+    Truncate,
+)
 from votequorum_ipc.wire import SERVICES, Kind, votequorum
 
 INT32_MIN = -(2**31)
@@ -284,7 +293,7 @@ def test_attacks_can_leave_the_transport_undamaged(steps: tuple[Step, ...]) -> N
                 assert (step.posts, step.bells, step.chunk_size) == (1, 1, None)
                 assert len(step.data) <= sizes[step.connection]
             case _:
-                assert isinstance(step, Close)
+                assert isinstance(step, Close | Pause | ReadEvents)
 
 
 @given(server_scripts(damage=False))

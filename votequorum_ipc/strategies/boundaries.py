@@ -24,6 +24,12 @@ _SMALL_INTEGERS: Final = [0] * 8 + [1] * 5 + [2] * 4 + [3] * 2 + list(range(4, 1
 @functools.lru_cache(CACHE_SIZE)
 def lengths(limit: int, *, favor_limit: bool = True) -> st.SearchStrategy[int]:
     """Generate lengths from 0 to `limit`."""
+    return st.sampled_from(length_table(limit, favor_limit=favor_limit))
+
+
+@functools.lru_cache(CACHE_SIZE)
+def length_table(limit: int, *, favor_limit: bool = True) -> list[int]:
+    """Return the lengths that `lengths` chooses from."""
     table = [0, 1, 2, 3] * 4 + list(range(41))
     for exponent in range(3, limit.bit_length() + 1):
         table += _neighbors(1 << exponent) * (5 if exponent <= 8 else 2)
@@ -34,12 +40,18 @@ def lengths(limit: int, *, favor_limit: bool = True) -> st.SearchStrategy[int]:
         table += [max(limit - 1, 0), limit, limit] * (len(table) // 30 + 1)
         # An off-by-one error in the check of a limit only shows at exactly that length.
         table += [limit] * (len(table) // 8)
-    return st.sampled_from(sorted(table))
+    return sorted(table)
 
 
 @functools.lru_cache(CACHE_SIZE)
 def integers_between(minimum: int, maximum: int) -> st.SearchStrategy[int]:
     """Generate integers: arbitrary ones, small ones, the edges of the type, and powers of two."""
+    return st.one_of(st.integers(minimum, maximum), *map(st.sampled_from, integer_tables(minimum, maximum)))
+
+
+@functools.lru_cache(CACHE_SIZE)
+def integer_tables(minimum: int, maximum: int) -> list[list[int]]:
+    """Return the tables that `integers_between` chooses from."""
     # C code often converts between signed and unsigned values, so include the edges of both types.
     edges = [minimum, minimum + 1, -1, maximum // 2, maximum // 2 + 1, maximum - 1, maximum, maximum]
     powers = [24]
@@ -50,12 +62,12 @@ def integers_between(minimum: int, maximum: int) -> st.SearchStrategy[int]:
         else:
             powers.append(1 << exponent)
 
-    choices = [st.integers(minimum, maximum)]
+    tables = []
     for table in (_SMALL_INTEGERS, _SMALL_INTEGERS, edges, edges, powers):
         in_range = [value for value in table if minimum <= value <= maximum]
         if in_range:
-            choices.append(st.sampled_from(sorted(in_range, key=abs)))
-    return st.one_of(choices)
+            tables.append(sorted(in_range, key=abs))
+    return tables
 
 
 def _neighbors(number: int) -> list[int]:

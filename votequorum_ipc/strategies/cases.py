@@ -39,8 +39,10 @@ from .steps import Bell as Bell
 from .steps import Close as Close
 from .steps import Connect as Connect
 from .steps import Handshake as Handshake
+from .steps import Pause as Pause
 from .steps import Poke as Poke
 from .steps import PokeData as PokeData
 from .steps import Post as Post
+from .steps import ReadEvents as ReadEvents
 from .steps import Send as Send
 from .steps import Truncate as Truncate

@@ -9,6 +9,7 @@ This also gives each field the same share of the mutations, however long the lis
 from __future__ import annotations
 
 import functools
+import random
 import re
 import struct
 from typing import Any, Final, NamedTuple
@@ -19,7 +20,7 @@ from hypothesis import strategies as st
 from ..wire import Layout
 from ..wire.fields import CountOf
 from ..wire.parts import pieces
-from .boundaries import integers_between, lengths
+from .boundaries import integer_tables, integers_between, lengths
 from .combinators import stable_choice
 from .constructs import CACHE_SIZE
 from .mutations import Lie, Site, mutation_sites, tail_sites
@@ -79,6 +80,21 @@ def draw_mutation(draw: st.DrawFn, layout: Layout, data: bytes) -> Mutation:
     if site.pack(value) == original:
         value = _different(value)
     return Mutation(kind, site.name, value)
+
+
+def random_mutation(rng: random.Random, layout: Layout, data: bytes) -> Mutation:
+    """Like `draw_mutation`, but ten times faster. It has fewer values, and leaves numbers and tails alone."""
+    sites = list(mutation_sites(layout, data, abridged=True))
+    kinds = list(dict.fromkeys([Lie.LENGTH, *(site.kind for site in sites if site.kind is not Lie.FIELD)]))
+    [kind] = rng.choices(kinds, [_KIND_WEIGHTS.get(kind, 1) for kind in kinds])
+    if kind is Lie.LENGTH:
+        site = rng.choice(sites)
+        near_end = len(data) + rng.choice(_EXTRA_BYTES + _MISSING_BYTES)
+        return Mutation(kind, "length", rng.choice([site.start + 1, rng.randrange(len(data)), near_end]))
+    site = rng.choice([site for site in sites if site.kind is kind])
+    if not site.format:
+        return Mutation(kind, site.name, b"a" * site.size)
+    return Mutation(kind, site.name, rng.choice(rng.choice(integer_tables(*RANGES[site.format[-1]]))))
 
 
 def _draw_plausible_count(draw: st.DrawFn, integer_format: str, original: bytes) -> int:

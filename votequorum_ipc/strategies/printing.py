@@ -6,6 +6,7 @@ hypothesis prints an object by calling its `_repr_pretty_` method, if it has one
 from __future__ import annotations
 
 import dataclasses
+import functools
 import math
 import re
 from collections.abc import Iterable
@@ -19,6 +20,9 @@ _RUN: Final = re.compile(r"(.{1,4}?)\1{15,}", re.DOTALL)
 """Matches a sequence of up to four characters that occurs at least 16 times in a row."""
 
 _MAX_SHORT_SEQUENCE: Final = 16
+
+_MAX_PERIOD: Final = 4
+_MIN_REPEATS: Final = 3
 
 
 class Printed:
@@ -71,12 +75,51 @@ class Encoded(bytes):
 
     def __repr__(self) -> str:
         # Messages are mostly zeros, and hypothesis warns if the repr of a long attack is too large.
+        return self._source
+
+    @functools.cached_property
+    def _source(self) -> str:
         return _run_length_repr(self[:])
 
     def _repr_pretty_(self, printer: Any, cycle: bool) -> None:
         printer.text("bytes(")
         printer.pretty(self.message)
         printer.text(")")
+
+
+class Repetitive(tuple[Any, ...]):
+    """A tuple that prints a long run of equal items, or of equal cycles, as in `(a, *[b, c] * 20)`."""
+
+    __slots__ = ()
+
+    def _repr_pretty_(self, printer: Any, cycle: bool) -> None:
+        items = []
+        position = 0
+        while position < len(self):
+            runs = [_Run.at(self, position, period) for period in range(1, _MAX_PERIOD + 1)]
+            run = next((run for run in runs if run.times >= _MIN_REPEATS), None)
+            items.append(self[position] if run is None else run)
+            position += 1 if run is None else len(run.items) * run.times
+        printer.pretty(tuple(items))
+
+
+@dataclasses.dataclass(frozen=True)
+class _Run:
+    items: tuple[Any, ...]
+    times: int
+
+    @classmethod
+    def at(cls, items: tuple[Any, ...], start: int, period: int) -> _Run:
+        cycle = items[start : start + period]
+        times = 1
+        while items[start + times * period : start + (times + 1) * period] == cycle:
+            times += 1
+        return cls(cycle, times)
+
+    def _repr_pretty_(self, printer: Any, cycle: bool) -> None:
+        printer.text("*")
+        printer.pretty(list(self.items))
+        printer.text(f" * {self.times}")
 
 
 class _Source(str):
