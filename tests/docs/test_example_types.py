@@ -118,6 +118,10 @@ GUIDE_PROGRAMS = programs_of(*PAGES)
 # Later examples import these.
 GUIDE_PROGRAMS["device.py"] = GUIDE_PROGRAMS.pop("write_a_device_0.py")
 GUIDE_PROGRAMS["test_cache.py"] = GUIDE_PROGRAMS.pop("stateful_tests_0.py")
+# The guide has the reader append its last block to the program.
+GUIDE_PROGRAMS["fuzz_a_parser_0.py"] += code_blocks(
+    (ROOT / "docs/testing/fuzz-a-parser.md").read_text(), "python no-run"
+)[-1]
 PROGRAMS = {
     **GUIDE_PROGRAMS,
     "in_trio.py": TRIO,

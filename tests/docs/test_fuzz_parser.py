@@ -15,9 +15,11 @@ from votequorum_ipc import MessageError
 from votequorum_ipc.strategies import almost_valid, cases, fuzz_settings, valid
 
 PAGE = (ROOT / "docs" / "testing" / "fuzz-a-parser.md").read_text()
-FIRST_PROGRAM, COUNTEREXAMPLE, FIX, COMPLETE_FILE = code_blocks(PAGE, "python", "python no-run")
-PROGRAM = COMPLETE_FILE.replace(FIX, "")
+FIRST_PROGRAM, COUNTEREXAMPLE, FIX, MORE_TESTS = code_blocks(PAGE, "python", "python no-run")
+PROGRAM = FIRST_PROGRAM + MORE_TESTS
 """All five tests, with the faulty parser."""
+
+COMPLETE_FILE = PROGRAM.replace("    view_list =", FIX + "    view_list =")
 
 KEEPING_PAGE = (ROOT / "docs" / "testing" / "counterexamples.md").read_text()
 KEPT_PROGRAM = code_blocks(KEEPING_PAGE, "python")[0]

@@ -91,8 +91,8 @@ def load_recipe(service: str, bug: str) -> dict[str, Any]:
     We substitute our own service, messages and parser. The recipe has several tests, and each of them passes
     its inputs through an additional global, `check_parser`, which takes a `Case`.
     """
-    blocks = code_blocks(_PAGE.read_text(), "python")
-    [source] = [block for block in blocks if "def test_valid_message(" in block]
+    blocks = code_blocks(_PAGE.read_text(), "python", "python no-run")
+    source = "\n".join(block for block in blocks if "def test_" in block)
     for name, value in [("SERVICES", [service]), ("MESSAGES", MESSAGES[service])]:
         source = re.sub(f"(?m)^{name} = .*", f"{name} = {value!r}", source)
     # The guide advises this for a parser that passes values through.
