@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import enum
 import inspect
+import pkgutil
 import re
 import sys
-from typing import Any, Final
+from typing import Any, Final, get_args
 
 from sphinx.pycode import ModuleAnalyzer
 
@@ -45,9 +46,9 @@ def add_member_values(
 
 
 def adjust_signature(
-    _app: Any, what: str, _name: str, obj: Any, _options: object, parameters: str | None, returns: str | None
+    _app: Any, what: str, name: str, obj: Any, _options: object, parameters: str | None, returns: str | None
 ) -> tuple[str, str | None] | None:
-    """Hide internal constructors, write defaults as Python code, and name context managers as such."""
+    """Hide internal constructors and types, write defaults as Python code, and mark context managers."""
     if what == "class" and (obj.__init__.__doc__ or "").startswith("For internal use"):
         return "", None
     if not parameters:
@@ -58,7 +59,20 @@ def adjust_signature(
     parameters = parameters.replace("mappingproxy({})", "{}")
     if returns and _is_context_manager(obj):
         returns = re.sub(r"^[~\w.]*?(Async)?Iterator\[", r"~contextlib.Abstract\1ContextManager[", returns)
+    if returns and "EventT" in returns:
+        returns = _use_public_event_types(name, returns)
     return parameters, returns
+
+
+def _use_public_event_types(method: str, returns: str) -> str:
+    """Replace the type variable and the iterator that a client inherits with the types that a caller gets."""
+    client = pkgutil.resolve_name(method.rpartition(".")[0])
+    [event_type] = get_args(client.__orig_bases__[0])
+    event_classes = get_args(event_type) or [event_type]
+    union = " | ".join(f"~votequorum_ipc.{event_class.__name__}" for event_class in event_classes)
+    returns = re.sub(r"[~\w.]*EventT\b", union, returns)
+    iterator = "Iterator" if method.startswith("votequorum_ipc.blocking.") else "AsyncIterator"
+    return re.sub(r"[~\w.]*_EventIterator\b", f"~collections.abc.{iterator}", returns)
 
 
 def _is_context_manager(function: Any) -> bool:

@@ -97,6 +97,9 @@ Build the site.
 .. autoclass:: votequorum_ipc.TrackFlags
 .. automethod:: votequorum_ipc.Cpg.join
 .. automethod:: votequorum_ipc.Quorum.trackstart
+.. automethod:: votequorum_ipc.Cpg.events
+.. automethod:: votequorum_ipc.blocking.Cmap.events
+.. automethod:: votequorum_ipc.Cfg.next_event_nowait
 .. autofunction:: votequorum_ipc.ipc.connect
 .. autodata:: votequorum_ipc.ipc.DEFAULT_MAX_MSG_SIZE
 .. autofunction:: votequorum_ipc.testing.simulated_cluster
@@ -128,6 +131,9 @@ def test_built_entries(tmp_path: Path) -> None:
     assert "→ AbstractAsyncContextManager[SimulatedCluster]" in text
     assert "→ AbstractContextManager[None]" in text
     assert "→ Iterator[tuple[StoryStep" in text
+    assert "→ AsyncIterator[CpgMessage | CpgConfchg | CpgTotemConfchg]" in text
+    assert "→ Iterator[KeyChange]" in text
+    assert "→ ShutdownNotification | None" in text
     assert "Build the site" not in text
     assert "index.html#votequorum_ipc.ipc.connect" in (site / "docs/protocol/frames.html").read_text()
 

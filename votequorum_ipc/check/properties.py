@@ -19,7 +19,9 @@ class Situation:
 
     Attributes:
         config: The configuration that is being checked.
-        rules: The rules that votequorum derives from the configuration.
+        rules: The settings in effect, which votequorum derives from the configuration. The bools `two_node`,
+            `wait_for_all` and `auto_tie_breaker` are public, and so is `device_votes`, which is 0 without a
+            device. The class and its other attributes are internal.
         partitions: How the running nodes are divided into partitions.
         down: The nodes that are down, excluding any that were passed to `check` as `absent`.
         timers_run: Whether a last_man_standing timer is running on any node.

@@ -95,8 +95,8 @@ class Verdict:
             failures leading to different results.
         not_looked_at: The cases that the search did not cover. Empty if the outcome is `HAPPENS` or
             `CANNOT_HAPPEN`.
-        remedies: Configuration changes that have been shown to prevent the problem. `check` itself leaves
-            this empty.
+        remedies: Configuration changes that have been shown to prevent the problem. `str()` describes
+            each one. `check` itself leaves this empty.
         caveat: Why real daemons might not reproduce the counterexample, or "" if they can. With a caveat, the
             outcome is still `HAPPENS`, but the `answer` is "possible".
     """
@@ -186,7 +186,7 @@ class Effort:
         stopped: Why the search stopped.
         faults: The largest N such that the search covered every scenario with up to N faults. This is None if
             the search ran to completion, or if it didn't even cover all single-fault scenarios.
-        reach: The kinds of network change that the search covered.
+        reach: The kinds of network change that the search covered, as a descriptive string.
         windows_in_order: Whether the search tracked the order in which the nodes' last_man_standing windows
             expire. For larger clusters, the search saves time by assuming that all windows expire at the same
             moment.
@@ -221,7 +221,7 @@ class Report:
 
     Attributes:
         config: The configuration that was checked.
-        rules: The rules that votequorum derives from the configuration.
+        rules: The settings in effect, as in `Situation.rules`.
         device: The assumed behavior of the quorum device, or None if there is no device.
         in_words: A human-readable sentence for each effective rule.
         ignored: The settings that votequorum disables or ignores, with the reasons.

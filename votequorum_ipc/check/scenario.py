@@ -38,7 +38,7 @@ class StoryStep:
     """One step of a scenario: an event and the state of the cluster after it.
 
     Attributes:
-        event: The event, or None for the initial state.
+        event: The event, or None for the initial state. Its class is internal; `text` describes it.
         sides: How the running nodes are divided into partitions.
         down: The nodes that are not running.
     """
@@ -125,7 +125,8 @@ def replay(config: ClusterConfig, story: Story) -> Iterator[tuple[StoryStep, Clu
     chooses an order that reproduces the scenario.
 
     Yields:
-        Each step, together with a copy of the simulated cluster after that step.
+        Each step, together with a copy of the model after that step. The model's class, `Cluster`, is
+        internal; the step has the partitions and the quorate nodes.
 
     Raises:
         SearchDisagreesError: If no order reproduces the scenario.
