@@ -286,7 +286,10 @@ def track_keys(
 ) -> None:
     """Print changes to keys until interrupted.
 
-    In the stats map, corosync reports changed values once per second. If you track that map with --prefix,
+    --prefix refuses "quorum." and any shorter prefix that covers it, including the empty one, because
+    corosync can crash. Track single keys, or a longer prefix such as "quorum.device.".
+
+    In the stats map, corosync reports changed values every 1.5 seconds. If you track that map with --prefix,
     corosync only reports keys that are created or deleted.
 
     If corosync stops, this command exits with status 1.
