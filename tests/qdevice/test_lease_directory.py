@@ -126,6 +126,14 @@ async def test_outage_keeps_o_direct(tmp_path, monkeypatch, direct_fds, code):
     assert set(direct_fds.values()) == {True}
 
 
+async def test_link_is_synced(tmp_path, monkeypatch):
+    """Otherwise, a crash of the server loses the record, and no node trusts the store again."""
+    link_counts = []
+    monkeypatch.setattr(os, "fsync", lambda fd: link_counts.append(os.fstat(fd).st_nlink))
+    await LeaseDirectory(tmp_path).write(1, b"record")
+    assert link_counts == [1, 2]
+
+
 async def test_record_has_default_mode(tmp_path):
     await LeaseDirectory(tmp_path).write(1, b"record")
     (tmp_path / "plain").touch()

@@ -136,6 +136,9 @@ class LeaseDirectory:
         try:
             self._without_delegation(partial(_write_file, temporary, record, dir_fd))
             os.link(temporary, name, src_dir_fd=dir_fd, dst_dir_fd=dir_fd)
+            # The link must survive a crash too. On GlusterFS and sshfs, that takes another fsync(2) of the
+            # file, not of the directory. Writing no data does only that.
+            self._without_delegation(partial(_write_file, temporary, b"", dir_fd))
         except FileExistsError:
             return False
         finally:
