@@ -22,7 +22,7 @@ from harness.waiting import DEADLINE, eventually
 from tests.cli.command import votequorum_ipc
 from tests.cli.exporter.prometheus import alerts_for_scrapes, needs_prometheus
 from tests.conftest import StartCluster
-from tests.qdevice.support import require_program
+from tests.qdevice.support import CONFIRMED, require_program
 
 pytestmark = [needs_prometheus, pytest.mark.extended]
 
@@ -69,7 +69,8 @@ class Devices:
         self._processes: dict[int, Process] = {}
         if kind in ("ffsplit", "lms"):
             self._start_qnetd()
-        # Node 1 goes first, so that it gets the lease.
+        # Node 1 has the lease, in a store that two nodes have used.
+        (directory / "lease.2").write_bytes(CONFIRMED)
         self.start(1)
         self.start(*list(cluster.nodes)[1:])
 

@@ -22,6 +22,7 @@ from votequorum_ipc.cli.health import FIGURES, HealthState, judged
 from votequorum_ipc.cli.health.ranges import allows
 from votequorum_ipc.cli.health.verdict import _figure_state
 from votequorum_ipc.node.overview import Observer
+from votequorum_ipc.qdevice.lease import NOT_CONFIRMED
 from votequorum_ipc.qdevice.record import Ballot, open_recorder
 from votequorum_ipc.qdevice.run import DECISION_FAILED, SAID_NO, STORE_HUNG
 from votequorum_ipc.testing import (
@@ -372,6 +373,18 @@ def test_outage_names_no_unused_threshold(unused_address: str) -> None:
     result = CliRunner().invoke(app, ["health", "-c", "votes=1:", "--address", unused_address])
     assert result.exit_code == 3
     assert "no effect" not in result.output
+
+
+def test_unconfirmed_lease_is_not_ok(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setenv("RUNTIME_DIRECTORY", str(tmp_path))
+    with simulated_cluster_in_thread(nodes=2, device=DeviceConfig()) as cluster:
+        cluster.qdevice(1, True, name="disk")
+        cluster.qdevice(2, False, name="disk")
+        with open_recorder(tmp_path, "disk", cluster.address(1)) as record:
+            record(Ballot(True, f"node 1 holds the lease, but {NOT_CONFIRMED}"))
+            result = CliRunner().invoke(app, ["health", "--address", cluster.address(1)])
+    assert result.exit_code == 1, result.stdout
+    assert f"vote is unreliable: node 1 holds the lease, but {NOT_CONFIRMED}" in result.stdout
 
 
 @pytest.mark.parametrize(("reason", "state"), [(DECISION_FAILED, 1), (STORE_HUNG, 1), (SAID_NO, 0)])

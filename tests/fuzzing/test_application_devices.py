@@ -199,3 +199,32 @@ def test_has_quorum_on_generated_schedules(device, nodes):
         check_has_quorum(device, config, schedule)
 
     check()
+
+
+# --- a new lease ---
+
+
+@pytest.mark.parametrize("victim", [1, 2])
+@pytest.mark.parametrize("start_delay", [0, 1])
+def test_new_lease_survives_first_fault(tmp_path, victim, start_delay):
+    """`eventually` holds before any device runs, so the fault must wait until both have used the store."""
+
+    async def application(node, address, started):
+        started.add(node)
+        await trio.sleep(start_delay * node)
+        await run_qdevice("device", Lease(tmp_path, silence=5), address=address, wait_for_corosync=True)
+
+    def has_quorum(started, cluster):
+        assert started
+        assert any(map(cluster.has_quorum, (1, 2)))
+
+    config = configuration(2, {"device": DeviceConfig(votes=1, timeout=5000, sync_timeout=5000)})
+    check_application(
+        application,
+        config,
+        [Happening("kill", (victim,))],
+        state_factory=set,
+        always=lambda *_: None,
+        eventually=has_quorum,
+        settle_time=25,
+    )

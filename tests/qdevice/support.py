@@ -81,6 +81,10 @@ async def no(_: View) -> bool:
     return False
 
 
+CONFIRMED = b'{"format": 1, "holder": 1, "since": 1, "age": 0}'
+"""The content of a lease's second record, with which another node has confirmed the store."""
+
+
 @dataclass
 class Store:
     """One node's connection to a lease's records. The faults occur after a write has taken effect."""

@@ -7,14 +7,14 @@ from unittest import mock
 import pytest
 
 from tests.daemon.routes import record_requests
-from votequorum_ipc import Cmap, Exist, Library, MessageError, Timeout, TryAgain, wire
+from votequorum_ipc import Access, Cmap, Exist, Library, MessageError, Timeout, TryAgain, wire
 from votequorum_ipc.daemon.services.cmap import CmapService
 from votequorum_ipc.qdevice import Lease, QuorumDevice
 from votequorum_ipc.qdevice import device as device_module
 from votequorum_ipc.qdevice.upstream import find_corosync_qdevice
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster
 
-from .support import CAST, Store
+from .support import CAST, CONFIRMED, Store
 
 DEVICE = DeviceConfig(votes=1, timeout=20_000, sync_timeout=100_000)
 
@@ -59,8 +59,20 @@ async def test_busy_cmap_delays_lease(autojump_clock, cluster, monkeypatch):
         assert not await Lease(Store({}))(await device.next_view())
 
 
+async def test_unknown_node_list_confirms_no_lease(autojump_clock, cluster, monkeypatch):
+    """A second record would make the node trust a private store for good."""
+    monkeypatch.setattr(Cmap, "get_all", mock.AsyncMock(side_effect=Access))
+    records = {}
+    lease = Lease(Store(records))
+    async with QuorumDevice("device", address=cluster.address(1)) as device:
+        for _ in range(3):
+            assert not await lease(await device.next_view())
+            await device.cast(False)
+    assert list(records) == [1]
+
+
 async def test_changed_node_votes_make_minority(autojump_clock, cluster, device):
-    lease = Lease(Store({}))
+    lease = Lease(Store({2: CONFIRMED}))
     cluster.kill(2)
     assert await lease(await device.next_view())
     await device.cast(False)

@@ -32,6 +32,7 @@ from votequorum_ipc import InfoFlags, RingId
 from votequorum_ipc.blocking import Votequorum as BlockingVotequorum
 from votequorum_ipc.cluster import DeviceConfig
 from votequorum_ipc.qdevice import Ballot, Lease, View, Vote, run_qdevice
+from votequorum_ipc.qdevice.lease import NOT_CONFIRMED
 from votequorum_ipc.testing import SimulatedCluster, simulated_cluster, simulated_cluster_in_thread
 
 from .support import ALIVE, CAST, REDIS_PASSWORD, REGISTERED, redis_server, require_program
@@ -407,7 +408,7 @@ async def test_callback_error_is_logged_once(tmp_path: Path) -> None:
     assert told.decode().splitlines() == [
         "quorum device lease does not vote: the vote callback failed: "
         f"FileNotFoundError: [Errno 2] No such file or directory: '{directory}'",
-        "quorum device lease votes: node 1 holds the lease",
+        f"quorum device lease votes: node 1 holds the lease, but {NOT_CONFIRMED}",
     ]
 
 

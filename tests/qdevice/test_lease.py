@@ -388,3 +388,14 @@ async def test_hung_store_is_logged_once(autojump_clock, caplog):
         nursery.cancel_scope.cancel()
     [warning] = [record for record in caplog.records if record.levelno == logging.WARNING]
     assert warning.message.endswith("the decision took too long: the lease store is not responding")
+
+
+async def test_loser_of_race_confirms_store(autojump_clock):
+    """Once two nodes have each decided once, a failure of either must be survivable."""
+    store = Store({})
+    views = [view_of(node, members=(1, 2), _nodes=(1, 2)) for node in (1, 2)]
+    leases = [Lease(store), Lease(store)]
+    async with trio.open_nursery() as nursery:
+        for lease, view in zip(leases, views, strict=True):
+            nursery.start_soon(lease, view)
+    assert max(store.records) == 2

@@ -16,7 +16,7 @@ from votequorum_ipc.qdevice.lease_group import GROUP
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster
 from votequorum_ipc.wire import cpg as wire
 
-from .support import REGISTERED, Store
+from .support import CONFIRMED, REGISTERED, Store
 
 INTERVAL = 2
 TWO_ROUNDS = 2 * INTERVAL + 0.1
@@ -60,7 +60,7 @@ async def devices(autojump_clock):
 @pytest.fixture
 async def records(devices):
     """The records of the shared store, in which node 1 has held the lease for a while."""
-    shared = {}
+    shared = {2: CONFIRMED}
     await devices.start(1, Store(shared))
     await trio.sleep(30.5)
     return shared
@@ -71,6 +71,39 @@ async def test_private_store_gets_no_vote(autojump_clock, devices, records):
     await devices.start(3, Store({}))
     assert await devices.voters_after(TWO_ROUNDS) == {1, 2}
     assert "lacks the newest lease record" in devices.ballots[3].reason
+
+
+async def test_isolated_private_store_gets_no_vote(autojump_clock, devices, records):
+    """The node has already used that store while it was a member, and no other device ran."""
+    private = {}
+    await devices.stop(1)
+    await devices.start(2, Store(private))
+    assert await devices.voters_after(30) == {2}
+    await devices.stop(2)
+    devices.cluster.partition({1, 3}, {2})
+    await devices.start(1, Store(records))
+    await devices.start(2, Store(private))
+    assert await devices.voters_after(60) == {1}
+    assert "no other node has used the store" in devices.ballots[2].reason
+
+
+async def test_second_node_confirms_new_store(autojump_clock, devices):
+    shared = {}
+    devices.cluster.partition({1}, {2, 3})
+    await devices.start(1, Store(shared))
+    assert await devices.voters_after(30) == set()
+    await devices.start(2, Store(shared))
+    assert await devices.voters_after(TWO_ROUNDS) == {1}
+
+
+async def test_late_mount_confirms_new_store(autojump_clock, devices):
+    shared = {}
+    store = Store({})
+    await devices.start(1, Store(shared))
+    await devices.start(2, store)
+    await trio.sleep(30)
+    store.records = shared
+    assert await devices.voters_after(TWO_ROUNDS) == {1, 2}
 
 
 async def test_vote_returns_with_shared_store(autojump_clock, devices, records):

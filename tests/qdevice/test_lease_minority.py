@@ -21,6 +21,8 @@ from votequorum_ipc import Cfg, Cmap, ValueType, Votequorum
 from votequorum_ipc.qdevice import Ballot, Lease, QuorumDevice, run_qdevice, settings
 from votequorum_ipc.testing import DeviceConfig, SimulatedCluster, simulated_cluster
 
+from .support import CONFIRMED
+
 MINORITY = "votes with the device, not a majority"
 
 
@@ -43,10 +45,16 @@ class RunningLease:
         return ballots[-1]
 
 
+def confirmed_lease(directory: Path) -> Lease:
+    (directory / "lease.2").write_bytes(CONFIRMED)
+    return Lease(directory)
+
+
 @contextlib.asynccontextmanager
 async def lease(directory: Path, **options: Any) -> AsyncIterator[RunningLease]:
     device = RunningLease()
-    run = partial(run_qdevice, "lease", Lease(directory), 0.02, report=device.sender.send_nowait, **options)
+    vote = confirmed_lease(directory)
+    run = partial(run_qdevice, "lease", vote, 0.02, report=device.sender.send_nowait, **options)
     async with trio.open_nursery() as nursery:
         await nursery.start(run)
         yield device
@@ -65,7 +73,7 @@ async def test_no_vote_for_minority_after_cold_start(tmp_path: Path, nodes: int,
         async with lease(tmp_path, address=cluster.address(1)) as device:
             assert MINORITY in (await device.ballot()).reason
             assert not cluster.model.node(1).quorate
-            assert not any(tmp_path.iterdir()), "the lease must remain available to the other nodes"
+            assert not (tmp_path / "lease.3").exists(), "the lease must remain available to the other nodes"
             cluster.up(2)
             assert (await device.ballot()).vote
 
@@ -192,7 +200,7 @@ async def next_vote(device: QuorumDevice, vote: Lease) -> bool:
 @pytest.mark.usefixtures("long_cmap_timeout")
 async def test_override_raised_to_initial_value(tmp_path: Path) -> None:
     """corosync adds the device's votes to the operator's value. A reload ends the override immediately."""
-    vote = Lease(tmp_path)
+    vote = confirmed_lease(tmp_path)
     async with simulated_cluster(6, expected_votes=4, device=DeviceConfig(votes=2)) as cluster:
         cluster.kill(3, 4, 5, 6)
         async with await cluster.connect(1) as votequorum:
@@ -207,7 +215,7 @@ async def test_override_raised_to_initial_value(tmp_path: Path) -> None:
 @pytest.mark.usefixtures("long_cmap_timeout")
 async def test_lower_initial_value_is_no_override(tmp_path: Path) -> None:
     """The first view after a reload must not compare the new expected votes with the old file's."""
-    vote = Lease(tmp_path)
+    vote = confirmed_lease(tmp_path)
     async with simulated_cluster(5, expected_votes=6, device=DeviceConfig(votes=1)) as cluster:
         cluster.kill(3, 4, 5)
         async with QuorumDevice("lease", address=cluster.address(1)) as device:
@@ -394,7 +402,7 @@ async def test_withheld_vote_leaves_lease_to_others(tmp_path: Path) -> None:
         cluster.kill(3, 4, 5)
         async with lease(tmp_path, address=cluster.address(1)) as device:
             assert "the other nodes could be quorate" in (await device.ballot()).reason
-            assert not any(tmp_path.iterdir())
+            assert not (tmp_path / "lease.3").exists()
             async with Votequorum.initialize(address=cluster.address(1)) as votequorum:
                 await votequorum.setexpected(2)
             assert (await device.ballot()).vote

@@ -11,7 +11,7 @@ from votequorum_ipc import Cmap, Votequorum
 from votequorum_ipc.qdevice import Lease, QuorumDevice, run_qdevice
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster
 
-from .support import MASTER_WINS, Store
+from .support import CONFIRMED, MASTER_WINS, Store
 
 
 async def getinfo(address):
@@ -64,7 +64,8 @@ async def test_set_master_wins_keeps_quorum(autojump_clock, address):
 @pytest.mark.parametrize("is_enabled_again", [False, True])
 async def test_first_lease_vote_in_minority(autojump_clock, address, is_enabled_again):
     sender, ballots = trio.open_memory_channel(10)
-    run = partial(run_qdevice, "disk", Lease(Store({})), address=address, report=sender.send_nowait)
+    lease = Lease(Store({2: CONFIRMED}))
+    run = partial(run_qdevice, "disk", lease, address=address, report=sender.send_nowait)
     async with trio.open_nursery() as nursery:
         device = await nursery.start(run)
         if is_enabled_again:

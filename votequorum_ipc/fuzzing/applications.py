@@ -24,6 +24,7 @@ import trio
 from .._util.exception_groups import collapse_exception_group, reraise
 from ..cluster import Cluster, ClusterConfig
 from ..cluster.effects import Timer
+from ..cluster.messages import NodeFlags
 from ..cluster.options import file_keys
 from ..cluster.totem import totem_settings
 from ..qdevice.run import _on_vote_error
@@ -42,6 +43,9 @@ _MAX_CLEANUP_TIME: Final = 300
 
 _MAX_REAL_CLEANUP_TIME: Final = 5
 """The real seconds that it has after that, in case it waits for a process or for real I/O."""
+
+_DEVICE_START_TIME: Final = 5
+"""The maximum time that the first event waits for the first poll of each quorum device, in seconds."""
 
 _CONTROL_FLOW: Final = (trio.Cancelled, KeyboardInterrupt, GeneratorExit)
 
@@ -73,7 +77,8 @@ def check_application(
 
     1. The application starts on a healthy cluster, and has `settle_time` to connect to a daemon and to make
        `eventually` hold. If there is no `eventually`, or it already holds for the initial state, the
-       application must change the state instead, and the phase takes all of `settle_time`.
+       application must change the state instead, and the phase takes all of `settle_time`. If `config` has
+       a quorum device, the phase then continues until it has polled on every node, for up to 5 seconds.
     2. The events of the schedule happen. Only "advance" takes time.
     3. The cluster settles, and `settle_time` passes. `eventually` can't be expected to hold while `set_busy`
        or `deny_access` is in effect. If you have passed it, both are therefore lifted, and this phase is
@@ -185,6 +190,10 @@ def _is_changing(model: Cluster) -> bool:
         return True
     running = [node for nodeid, node in model.nodes.items() if not model.is_paused(nodeid)]
     return any(Timer.LAST_MAN_STANDING in node.effects.deadlines for node in running)
+
+
+def _are_devices_alive(model: Cluster) -> bool:
+    return all(node.votequorum.has_flags(NodeFlags.QDEVICE_ALIVE) for node in model.nodes.values())
 
 
 def _is_control_flow(error: BaseException) -> bool:
@@ -310,6 +319,8 @@ class _Run(Generic[StateT]):
         else:
             await self._wait_for_state_change()
         await self._wait_for_connection()
+        if self._check.config.device is not None:
+            await self._wait_for_devices()
 
     async def _wait_for_connection(self) -> None:
         """An application that only initializes its state has changed it too."""
@@ -321,6 +332,13 @@ class _Run(Generic[StateT]):
                     "tested; pass its `address` argument to the clients"
                 )
             self._step(settle_time)
+            await self._observe()
+
+    async def _wait_for_devices(self) -> None:
+        """A new `Lease` only survives a fault once two devices have used its store."""
+        end = self._now() + _DEVICE_START_TIME
+        while self._now() < end and not _are_devices_alive(self._cluster.model):
+            self._step(end)
             await self._observe()
 
     async def _wait_for_eventually(self) -> None:

@@ -96,7 +96,7 @@ class Overview:
     """Whether the ring has failed to deliver a message in time. Only `health` tests this."""
     device_failure: str | None = None
     """Why this node's quorum device could not make its last decision, "" if it could, or None if unknown.
-    `qdevice.failure` fills this in."""
+    A `Lease` whose store no other node has used counts too. `qdevice.failure` fills this in."""
 
     @property
     def unanswered(self) -> list[str]:

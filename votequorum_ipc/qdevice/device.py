@@ -98,6 +98,8 @@ class View:
     vote_life: float = Timeouts().vote_life
     # For `Lease`: the result of `Settings.minority_reason`.
     _minority_reason: str = field(default="", repr=False, compare=False, kw_only=True)
+    # For `Lease`: the ids in the node list, which are negative if unknown. Empty in a view made by a user.
+    _nodes: tuple[int, ...] = field(default=(), repr=False, compare=False, kw_only=True)
 
     @property
     def time_left(self) -> float:
@@ -260,6 +262,7 @@ class QuorumDevice:
             deadline=_loop_deadline(self._round),
             vote_life=self._schedule.timeouts.vote_life,
             _minority_reason=self._settings.minority_reason(self._schedule.members, info),
+            _nodes=self._settings.node_ids,
         )
         self._latest_deadline = (view.deadline, self._round.deadline)
         return view

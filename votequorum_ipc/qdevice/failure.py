@@ -12,6 +12,7 @@ from dataclasses import replace
 
 from .._addresses import Address
 from ..node.overview import Overview
+from .lease import NOT_CONFIRMED
 from .record import SYSTEM_DIRECTORY, read_record, runtime_directory
 from .run import DECISION_FAILED, STORE_HUNG
 
@@ -28,6 +29,11 @@ def with_device_failure(overview: Overview, address: Address) -> Overview:
     # A monitoring agent usually runs as another user than the device, with another runtime directory.
     for directory in (runtime_directory(), SYSTEM_DIRECTORY):
         if directory is not None and (ballot := read_record(directory, name, address)):
-            failure = ballot.reason if ballot.reason.startswith((DECISION_FAILED, STORE_HUNG)) else ""
+            failure = ballot.reason if _is_failure(ballot.reason) else ""
             return replace(overview, device_failure=failure)
     return overview
+
+
+def _is_failure(reason: str) -> bool:
+    # An unconfirmed lease can have the vote, but loses it as soon as the cluster needs it.
+    return reason.startswith((DECISION_FAILED, STORE_HUNG)) or reason.endswith(NOT_CONFIRMED)

@@ -10,6 +10,10 @@ after that read. Renewals only keep other nodes from taking over, so their speed
 
 A store that lacks a record that any node has read is never used; see `lease_group`.
 
+An empty store can be one that only this node sees, such as the directory under a missing mount. So the holder
+doesn't renew the first record: another node confirms it by writing the second one, which proves that the
+store is shared. Until then, the device only votes while all nodes are members, when it can do no harm.
+
 The protocol compares only durations measured on one node, so clocks need not be synchronized. The holder
 never releases the lease explicitly, even on a clean exit. It just lets the lease expire.
 """
@@ -18,7 +22,7 @@ from __future__ import annotations
 
 import json
 import os
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final, Protocol
 
 from .._runtime.backend import steady_time
@@ -32,6 +36,12 @@ FORMAT: Final = 1
 
 _MAX_WASTED_RENEWALS: Final = 5
 """The holder lets the lease expire after this many consecutive renewals that led to no decision."""
+
+_FIRST_NUMBER: Final = 1
+"""The number of the first record, which no other node may have seen."""
+
+NOT_CONFIRMED: Final = "no other node has used the store yet, so a vote needs all nodes to be members"
+"""The end of `Lease.reason` while the store only has its first record."""
 
 _NO_RECORD: Final = (0, 0)
 """Sorts before the number and holder of any record."""
@@ -115,6 +125,9 @@ class Lease:
     that another node can take over. While reads are slow, it postpones the fifth renewal in the same way, but
     resumes as soon as a read is fast.
 
+    A new lease only gets the vote while all nodes are members, until the devices of two nodes have used the
+    store. Otherwise, an isolated node could take a lease of its own in a directory that isn't mounted.
+
     A node neither writes nor votes while its store lacks a record that it has read before, or that another
     node's device has reported. The devices only report records if the `Lease` itself is the callback of
     `run_qdevice`. To start over with an empty store, stop the device on all nodes first.
@@ -171,7 +184,7 @@ class Lease:
         """
         self.reason = ""
         started = steady_time()
-        record = await self._read()
+        record = await self._read(view.node_id)
         if view._minority_reason:
             # Don't renew the lease either, so that a partition that can use it may take it over.
             self.reason = view._minority_reason
@@ -182,7 +195,9 @@ class Lease:
         if next_record is not None:
             await self._store.write(next_record.number, next_record.encode())
             started = steady_time()
-            record = await self._read()  # Another node may have won the race.
+            record = await self._read(view.node_id)  # Another node may have won the race.
+            if next_record.number == _FIRST_NUMBER and record is not None and record.holder != view.node_id:
+                return await self(view)  # Confirm the winner's record now, in case this node fails soon.
         if steady_time() - started > MAX_VOTE_AGE:
             raise Timeout(f"the lease store took longer than {MAX_VOTE_AGE:g} s to respond")
         if next_record is not None:
@@ -193,8 +208,12 @@ class Lease:
         """Return the record that renews or acquires the lease, or None if this node must not write."""
         node_id = view.node_id
         if record is None:
-            return _Record(number=1, holder=node_id, since=1, age=0.0)
+            return _Record(_FIRST_NUMBER, holder=node_id, since=1, age=0.0)
         number = record.number + 1
+        if _needs_confirmation(record, view):
+            if record.holder == node_id:
+                return None
+            return replace(record, number=number)
         elapsed = read_at - self._latest_seen_at
         if record.holder == node_id:
             renewals_left = _MAX_WASTED_RENEWALS - (record.number - self._last_useful_number)
@@ -217,6 +236,9 @@ class Lease:
             self.reason = f"the lease is held by node {record.holder}, which is not in this partition"
             return False
         self.reason = f"node {record.holder} holds the lease"
+        if _needs_confirmation(record, view):
+            self.reason += f", but {NOT_CONFIRMED}"
+            return _has_all_nodes(view)
         had_previous_holder = record.since != 1
         remaining = view.vote_life - record.age
         if had_previous_holder and remaining > 0:
@@ -227,7 +249,7 @@ class Lease:
     def _learn_of(self, number_and_holder: tuple[int, int]) -> None:
         self._newest_known = max(self._newest_known, number_and_holder)
 
-    async def _read(self) -> _Record | None:
+    async def _read(self, node_id: int) -> _Record | None:
         known = self._newest_known  # A record that we hear of during the read may be newer than its result.
         stored = await self._store.read()
         if stored is None:
@@ -240,7 +262,9 @@ class Lease:
             record = _Record.decode(number, data)
         except (ValueError, KeyError, TypeError, OverflowError, RecursionError) as error:
             raise OSError(f"lease record {number} is invalid: {error!r}") from None
-        if (record.number, record.holder) < known:
+        # Another node's record shows that the store is shared, so it beats one that nobody has confirmed.
+        is_better = known[0] == _FIRST_NUMBER and record.holder != node_id
+        if (record.number, record.holder) < known and not is_better:
             raise OSError(_STORE_IS_BEHIND)
         self._learn_of((record.number, record.holder))
         if self._latest is None or (record.holder, record.since) != (self._latest.holder, self._latest.since):
@@ -250,3 +274,11 @@ class Lease:
             self._latest = record
             self._latest_seen_at = steady_time()
         return record
+
+
+def _needs_confirmation(record: _Record, view: View) -> bool:
+    return record.number == _FIRST_NUMBER and len(view._nodes) > 1
+
+
+def _has_all_nodes(view: View) -> bool:
+    return set(view._nodes) <= set(view.members)

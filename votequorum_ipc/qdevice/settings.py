@@ -74,6 +74,13 @@ class Settings:
         self._keys: dict[str, Value] = {}
         """The node list and `_POLLED_KEYS`, from which `votes` was computed."""
 
+    @property
+    def node_ids(self) -> tuple[int, ...]:
+        """The ids from `node_votes`. Without a node list, we assume several nodes whose ids are unknown."""
+        if self.votes is None or not self.votes.nodes:
+            return (-1, -2)
+        return tuple(self.votes.nodes)
+
     async def refresh(self) -> Timeouts:
         """Reread the settings if cmap is responding, and return the timeouts."""
         keys = await self._query(lambda cmap: cmap.get_all(_POLLED_KEYS), _READ_TIMEOUT)

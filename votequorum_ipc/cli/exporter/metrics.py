@@ -109,8 +109,8 @@ METRICS: Final = (
     Metric("corosync_device_voting", "Whether the quorum device's votes count on this node"),
     Metric(
         "corosync_device_failing",
-        "Whether the quorum device on this node failed to decide, as a `Lease` does without its store. "
-        "Omitted if the device has no readable state file",
+        "Whether the quorum device on this node failed to decide, as a `Lease` does without its store, or "
+        "has a `Lease` whose store no other node has used. Omitted if the device has no readable state file",
     ),
     Metric("corosync_configuration_warning", "Whether a configuration problem was detected", ("warning",)),
     Metric(

@@ -154,8 +154,8 @@ async def _read_overview(address: str | None, timeout: float) -> Overview:
         overview = await observe_once(address, timeout, with_versions=True)
     except CsError as error:
         return Overview(None, errors={"quorum": error})
-    if overview.status is not None and overview.status.device and not overview.status.device.casts_vote:
-        from ...qdevice.failure import with_device_failure  # imported here because it is rarely needed
+    if overview.status is not None and overview.status.device:
+        from ...qdevice.failure import with_device_failure  # imported here because few clusters need it
 
         overview = with_device_failure(overview, address)
     # A join involves every node, so we spare a ring that has never had to retransmit.

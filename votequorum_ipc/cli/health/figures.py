@@ -127,7 +127,10 @@ def _device_votes(status: ClusterStatus, failure: str | None) -> Iterator[Figure
     if info is None or not info.qdevice_votes:
         return
     if failure:
-        yield Figure("device_votes", 0, f"the quorum device cannot vote on this node: {failure}")
+        problem = "the quorum device cannot vote on this node"
+        if InfoFlags.QDEVICE_CAST_VOTE in info.flags:
+            problem = "the quorum device's vote is unreliable"
+        yield Figure("device_votes", 0, f"{problem}: {failure}")
         return
     alive_without_vote = (
         InfoFlags.QDEVICE_ALIVE in info.flags and InfoFlags.QDEVICE_CAST_VOTE not in info.flags
