@@ -399,3 +399,47 @@ async def test_loser_of_race_confirms_store(autojump_clock):
         for lease, view in zip(leases, views, strict=True):
             nursery.start_soon(lease, view)
     assert max(store.records) == 2
+
+
+async def test_removed_node_never_takes_over(autojump_clock, holder):
+    for _ in range(2):
+        assert await holder.lease(view_of(1, members=(1, 2), _nodes=(1, 2)))
+        assert await Lease(holder.store)(view_of(2, members=(1, 2), _nodes=(1, 2)))
+    removed = Lease(holder.store)
+    for _ in range(3):
+        assert not await removed(view_of(3, _nodes=(1, 2, 3)))
+        await trio.sleep(60)
+    assert "node list lacks this node" in removed.reason
+
+
+async def test_removed_holder_loses_lease(autojump_clock, holder, other):
+    await other.lease(view_of(2, _nodes=(2, 3)))
+    assert await holder.lease(view_of(1)), "node 2 may have an old node list"
+    await other.lease(view_of(2, members=(2, 3), _nodes=(2, 3)))
+    assert not await holder.lease(view_of(1))
+
+
+@pytest.mark.parametrize("nodes", [(1,), (1, 2, 3)])
+async def test_other_cluster_leaves_renewed_lease_alone(autojump_clock, holder, other, nodes):
+    """Node 2 now forms a cluster of its own, but still uses the store. The holder may still list it."""
+    await holder.decide()
+    for _ in range(3 * SILENCE):
+        assert await holder.lease(view_of(1, _nodes=nodes))
+        assert not await other.lease(view_of(2, _nodes=(2,)))
+        await trio.sleep(INTERVAL)
+
+
+async def test_new_ids_take_over_expired_lease(autojump_clock, holder, other):
+    await holder.lease(view_of(1, _nodes=(1,)))
+    for _ in range(2):
+        await other.lease(view_of(2, members=(2, 3), _nodes=(2, 3)))
+        await trio.sleep(SILENCE + 1)
+    assert newest_record(other)["holder"] == 2
+
+
+async def test_first_record_of_removed_node_is_not_confirmed(autojump_clock):
+    store = Store({})
+    removed = Lease(store)
+    assert not await removed(view_of(3, _nodes=(1, 2, 3)))
+    await Lease(store)(view_of(1, members=(1, 2), _nodes=(1, 2)))
+    assert not await removed(view_of(3, _nodes=(1, 2, 3)))

@@ -14,6 +14,10 @@ An empty store can be one that only this node sees, such as the directory under 
 doesn't renew the first record: another node confirms it by writing the second one, which proves that the
 store is shared. Until then, the device only votes while all nodes are members, when it can do no harm.
 
+A removed node keeps its old configuration, and only the store connects it to the cluster. So a record names
+the holder's nodes, and another node may only take over if its own cluster is complete. The remaining nodes
+can be quorate without the device, so they don't wait for a removed holder to fall silent.
+
 The protocol compares only durations measured on one node, so clocks need not be synchronized. The holder
 never releases the lease explicitly, even on a clean exit. It just lets the lease expire.
 """
@@ -61,8 +65,8 @@ class LeaseStore(Protocol):
     to all nodes immediately, and must never accept writes on both sides of a partition of its own servers.
     A `Lease` refuses a record of more than 4096 bytes.
 
-    Each cluster needs its own store, such as a directory or a key. A record only names a node id, so the node
-    with that id in another cluster would keep renewing the lease of a failed holder.
+    Each cluster needs its own store, such as a directory or a key. A record only names node ids, so the node
+    with the holder's id in another cluster would keep renewing the lease of a failed holder.
     """
 
     async def read(self) -> tuple[int, bytes] | None:
@@ -95,17 +99,23 @@ class _Record:
     holder."""
     age: float
     """A lower bound on how long the current holder has had the lease, in seconds."""
+    nodes: tuple[int, ...] = ()
+    """The nodes of the holder's cluster. Empty if they are unknown, or if the writer's release omits them."""
 
     @classmethod
     def decode(cls, number: int, data: bytes) -> _Record:
         values: Any = json.loads(data)
         if values["format"] != FORMAT:
             raise OSError(f"unsupported lease format {values['format']!r}; this release supports {FORMAT}")
-        return cls(number, int(values["holder"]), int(values["since"]), float(values["age"]))
+        nodes = tuple(map(int, values.get("nodes", ())))
+        return cls(number, int(values["holder"]), int(values["since"]), float(values["age"]), nodes)
 
     def encode(self) -> bytes:
         values = {"format": FORMAT, "holder": self.holder, "since": self.since, "age": round(self.age, 3)}
-        return json.dumps(values).encode()
+        return json.dumps({**values, "nodes": self.nodes}).encode()
+
+    def excludes(self, node_id: int) -> bool:
+        return bool(self.nodes) and node_id not in self.nodes
 
 
 class Lease:
@@ -127,6 +137,10 @@ class Lease:
 
     A new lease only gets the vote while all nodes are members, until the devices of two nodes have used the
     store. Otherwise, an isolated node could take a lease of its own in a directory that isn't mounted.
+
+    A node that the holder's corosync.conf doesn't list only takes over while all nodes of its own file are
+    members. If the holder itself has been removed, and at least half of the nodes remain, those take over as
+    soon as they are all members.
 
     A node neither writes nor votes while its store lacks a record that it has read before, or that another
     node's device has reported. The devices only report records if the `Lease` itself is the callback of
@@ -207,15 +221,14 @@ class Lease:
     def _next_record(self, record: _Record | None, view: View, read_at: float) -> _Record | None:
         """Return the record that renews or acquires the lease, or None if this node must not write."""
         node_id = view.node_id
+        nodes = _known_nodes(view)
         if record is None:
-            return _Record(_FIRST_NUMBER, holder=node_id, since=1, age=0.0)
+            return _Record(_FIRST_NUMBER, holder=node_id, since=1, age=0.0, nodes=nodes)
         number = record.number + 1
-        if _needs_confirmation(record, view):
-            if record.holder == node_id:
-                return None
-            return replace(record, number=number)
         elapsed = read_at - self._latest_seen_at
         if record.holder == node_id:
+            if _needs_confirmation(record, view):
+                return None
             renewals_left = _MAX_WASTED_RENEWALS - (record.number - self._last_useful_number)
             if steady_time() - read_at > MAX_VOTE_AGE:
                 # The read was slow. Save the last renewal, so that we can resume if the store recovers.
@@ -223,9 +236,11 @@ class Lease:
             # Other nodes need `silence` and two polling intervals to take over. `vote_life` covers those.
             if renewals_left <= 0 and elapsed < self._silence + view.vote_life:
                 return None
-            return _Record(number, holder=node_id, since=record.since, age=read_at - self._acquired_at)
-        if elapsed > self._silence:
-            return _Record(number, holder=node_id, since=number, age=0.0)
+            return replace(record, number=number, age=read_at - self._acquired_at, nodes=nodes)
+        if _may_take_over(record, view, has_expired=elapsed > self._silence):
+            return _Record(number, holder=node_id, since=number, age=0.0, nodes=nodes)
+        if _needs_confirmation(record, view):
+            return replace(record, number=number)
         return None
 
     def _may_vote(self, record: _Record | None, view: View) -> bool:
@@ -234,6 +249,8 @@ class Lease:
             return False
         if record.holder not in view.members:
             self.reason = f"the lease is held by node {record.holder}, which is not in this partition"
+            if record.excludes(view.node_id):
+                self.reason += ", and whose node list lacks this node"
             return False
         self.reason = f"node {record.holder} holds the lease"
         if _needs_confirmation(record, view):
@@ -282,3 +299,22 @@ def _needs_confirmation(record: _Record, view: View) -> bool:
 
 def _has_all_nodes(view: View) -> bool:
     return set(view._nodes) <= set(view.members)
+
+
+def _may_take_over(record: _Record, view: View, *, has_expired: bool) -> bool:
+    # While a node is missing, our node list may be the outdated one.
+    is_complete = bool(view._nodes) and _has_all_nodes(view)
+    if record.excludes(view.node_id):
+        # All ids may have changed. But if the holder still renews, it belongs to another cluster.
+        return has_expired and is_complete
+    # If most of the holder's nodes are gone from our list, this node is the one that has left.
+    has_enough_nodes = 2 * len(view._nodes) >= len(record.nodes)
+    is_removed = is_complete and has_enough_nodes and record.holder not in view._nodes
+    return has_expired or is_removed
+
+
+def _known_nodes(view: View) -> tuple[int, ...]:
+    """Return all node ids, or () if any is unknown. After a refused reload, the list can lack members."""
+    if not view._nodes or min(view._nodes) < 0:
+        return ()
+    return tuple(sorted({*view._nodes, *view.members}))

@@ -31,7 +31,7 @@ _MAX_POLL_DELAY: Final = 0.1
 _FILE_NAME: Final = re.compile(r"lease\.(?P<number>\d{1,18})(?P<temporary>\.\w+)?")
 
 MAX_RECORD_SIZE: Final = 4096
-"""Maximum size of a lease record, in bytes. A `Lease` writes fewer than 100."""
+"""Maximum size of a lease record, in bytes. A `Lease` writes about 100, and up to 12 per node."""
 
 
 class LeaseDirectory:
