@@ -89,3 +89,16 @@ async def test_corosync_minority_loses_quorum(start_daemon):
             await vote_until(device, quorate=True)
         async with QuorumDevice("disk") as device:
             await vote_until(device, quorate=False)
+
+
+async def test_no_warning_about_withheld_vote(autojump_clock, caplog):
+    """With master_wins, the device never withholds its vote."""
+    async with (
+        simulated_cluster(5, device=DeviceConfig(votes=2)) as cluster,
+        QuorumDevice("disk", address=cluster.address(1), master_wins=True) as device,
+    ):
+        await device.cast(True)
+        assert "set expected_votes" not in caplog.text
+        await device.set_master_wins(False)
+        await device.cast(True)
+        assert "set expected_votes" in caplog.text

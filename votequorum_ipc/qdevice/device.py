@@ -439,7 +439,7 @@ class QuorumDevice:
     def _warn_about_votes(self) -> None:
         """Log a warning if a majority can be denied the vote, unless we have already checked these votes."""
         votes = self._settings.votes
-        if votes is None or votes == self._checked_votes:
+        if votes is None or votes == self._checked_votes or self._master_wins:
             return
         self._checked_votes = votes
         warning = votes.failover_warning()
