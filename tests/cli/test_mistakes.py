@@ -30,6 +30,8 @@ from .command import run_cli
         'test "$(cat role)" != standby',
         'test "$QDEVICE_MEMBERS" != 2',
         'test ! -e "/run/off-${QDEVICE_NODE_ID}"',
+        'ping -c "$N" gateway',
+        'grep -qc "$NAME" /etc/sh',
     ],
 )
 def test_shell_syntax_needs_shell(line):
@@ -45,6 +47,8 @@ def test_shell_syntax_needs_shell(line):
         'sh -c "a && b $QUORUM_STATE"',
         'sh -c "$HOME/check --quiet"',
         'sh -ec "$HOME/check"',
+        'timeout 5 /bin/bash -o pipefail -c "$HOME/check"',
+        'su postgres -c "$HOME/check"',
         r'a "\"|" \;',
         "curl http://host/?a=1&b=2",
         "grep -q ^Primary$ role",

@@ -8,6 +8,7 @@ import shlex
 import subprocess
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from pathlib import PurePath
 from typing import Final
 
 from .._runtime.backend import checkpoint, move_on_after
@@ -19,9 +20,15 @@ from .supervisor import Job, describe_returncode
 GRACE: Final = 0.5
 """The grace period between SIGTERM and SIGKILL, in seconds."""
 
-_QUOTED: Final = re.compile(r"""\\[^\n]|'[^']*'|(?P<script>\s-\w*c\s+)?"(?:\\.|[^"\\])*\"""", re.DOTALL)
-"""An escaped character or a quoted string. A string after `-c` is a script, which expands its own
-variables."""
+_QUOTED: Final = re.compile(r"""\\[^\n]|'[^']*'|"(?:\\.|[^"\\])*\"""", re.DOTALL)
+"""An escaped character or a quoted string."""
+
+_SCRIPT_OPTION: Final = re.compile(r"\s-\w*c\s+\Z")
+
+_SHELLS: Final = frozenset(
+    {"ash", "bash", "csh", "dash", "fish", "ksh", "mksh", "sh", "tcsh", "zsh", "flock", "runuser", "su"}
+)
+"""The programs that run the argument of `-c` as a shell script, which expands its own variables."""
 
 _SHELL_SYNTAX: Final = re.compile(r"&&|&(?!\S)|\|\|?|[;\n<>`]|\$\(|\$\{?\w+\}?")
 """Operators and expansions. A single & inside a word is more likely part of a URL."""
@@ -143,10 +150,18 @@ def _reject_shell_syntax(text: str) -> None:
     """Raise `ValueError` for shell syntax. Without a shell, `first && second` would never run `second`."""
     found = _SHELL_SYNTAX.findall(_QUOTED.sub("''", text).strip())
     for quoted in _QUOTED.finditer(text):
-        if not quoted["script"] and (expansion := _QUOTED_EXPANSION.match(quoted[0])):
+        expansion = _QUOTED_EXPANSION.match(quoted[0])
+        if expansion and not _expects_script(text[: quoted.start()]):
             found.append(expansion[1])
     if found:
         raise ValueError(
             f"{found[0]!r} needs a shell in {text!r}; pass --shell (shell=True in Python), "
             "or put it in single quotes if it is plain text"
         )
+
+
+def _expects_script(text: str) -> bool:
+    """Return whether `text` ends with a shell's `-c`. The shell can follow a program such as `timeout`."""
+    if not _SCRIPT_OPTION.search(text):
+        return False
+    return any(PurePath(word).name in _SHELLS for word in shlex.split(text))
