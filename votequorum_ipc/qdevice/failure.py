@@ -13,8 +13,8 @@ from dataclasses import replace
 from .._addresses import Address
 from ..node.overview import Overview
 from .lease import NOT_CONFIRMED
-from .record import SYSTEM_DIRECTORY, read_record, runtime_directory
-from .run import DECISION_FAILED, STORE_HUNG
+from .record import SYSTEM_DIRECTORY, Ballot, read_record, runtime_directory
+from .run import is_failed_decision
 
 
 def with_device_failure(overview: Overview, address: Address) -> Overview:
@@ -29,11 +29,11 @@ def with_device_failure(overview: Overview, address: Address) -> Overview:
     # A monitoring agent usually runs as another user than the device, with another runtime directory.
     for directory in (runtime_directory(), SYSTEM_DIRECTORY):
         if directory is not None and (ballot := read_record(directory, name, address)):
-            failure = ballot.reason if _is_failure(ballot.reason) else ""
+            failure = ballot.reason if _is_failure(ballot) else ""
             return replace(overview, device_failure=failure)
     return overview
 
 
-def _is_failure(reason: str) -> bool:
+def _is_failure(ballot: Ballot) -> bool:
     # An unconfirmed lease can have the vote, but loses it as soon as the cluster needs it.
-    return reason.startswith((DECISION_FAILED, STORE_HUNG)) or reason.endswith(NOT_CONFIRMED)
+    return is_failed_decision(ballot) or ballot.reason.endswith(NOT_CONFIRMED)

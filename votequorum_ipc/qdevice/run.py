@@ -141,6 +141,11 @@ async def run_qdevice(
         await _VotingLoop(device, vote, interval, listeners).run(task_status, wait_for_corosync)
 
 
+def is_failed_decision(ballot: Ballot) -> bool:
+    """Return whether the vote callback raised an exception, or a `Lease`'s store didn't respond."""
+    return ballot.reason.startswith((DECISION_FAILED, STORE_HUNG))
+
+
 class _VotingLoop:
     def __init__(
         self, device: QuorumDevice, vote: Vote, interval: float, listeners: Sequence[OnBallot]
@@ -293,8 +298,7 @@ class _VotingLoop:
         if self._last_logged != (ballot.vote, ballot.reason):
             self._last_logged = (ballot.vote, ballot.reason)
             level = logging.INFO
-            has_failed = ballot.reason.startswith((DECISION_FAILED, STORE_HUNG))
-            if has_failed or ballot.reason == self._device._rival_reason:
+            if is_failed_decision(ballot) or ballot.reason == self._device._rival_reason:
                 level = logging.WARNING
             name = printable(self._device.name)
             _log.log(level, "quorum device %s %s: %s", name, ballot.effect, printable(ballot.reason))
