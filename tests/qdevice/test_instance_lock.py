@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import socket
 
 import pytest
 
@@ -48,8 +49,25 @@ async def test_successor_takes_over():
                 await device.cast(True)
 
 
-async def test_name_without_device_does_not_block(monkeypatch):
-    monkeypatch.setattr(instance_lock, "_FIRST_POLL_TIME", 0.05)
+async def test_holder_that_has_not_polled_counts(autojump_clock):
+    """Its registration can wait for a new ring, and its first decision for a slow store."""
+    async with (
+        simulated_cluster(2, device=DeviceConfig()) as cluster,
+        QuorumDevice("disk", address=cluster.address(1)),
+    ):
+        await assert_refused(cluster.address(1))
+
+
+async def test_name_without_device_does_not_block(autojump_clock):
+    async with simulated_cluster(2, device=DeviceConfig()) as cluster:
+        with socket.socket(socket.AF_UNIX) as other:
+            other.bind(InstanceLock("disk", cluster.address(1))._socket_name())
+            async with QuorumDevice("disk", address=cluster.address(1)) as device:
+                await device.cast(True)
+
+
+async def test_other_user_cannot_block(autojump_clock, monkeypatch):
+    monkeypatch.setattr(instance_lock, "is_root_or_us", lambda uid: False)
     async with simulated_cluster(2, device=DeviceConfig()) as cluster:
         with contextlib.closing(InstanceLock("disk", cluster.address(1))) as other:
             assert not other._is_taken_by_other()

@@ -13,7 +13,7 @@ import pytest
 from harness.config import SLOW_TOTEM, Config, Device, Node
 from harness.waiting import eventually_async
 from votequorum_ipc import Cmap, Exist, InvalidParam, Votequorum
-from votequorum_ipc.qdevice import QuorumDevice
+from votequorum_ipc.qdevice import QuorumDevice, instance_lock
 from votequorum_ipc.wire import votequorum as wire
 from votequorum_ipc.wire.call import Call
 
@@ -87,7 +87,9 @@ async def test_commands_handle_a_nameless_registration(node):
 
 
 @pytest.mark.parametrize("name", ["device", "other"])
-async def test_successor_stays_registered(node, name):
+async def test_successor_stays_registered(node, name, monkeypatch):
+    """The predecessor runs as another user. Otherwise, a successor with the same name is refused."""
+    monkeypatch.setattr(instance_lock, "is_root_or_us", lambda uid: False)
     with node.namespace():
         device = await QuorumDevice("device", master_wins=True).__aenter__()
         await lose_name(node)

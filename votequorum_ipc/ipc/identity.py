@@ -67,12 +67,13 @@ def check_server(
             allowed = ", ".join(map(str, sorted(server_uids))) or "none"
             raise Security(f"{_describe(server, where)}, which is not in server_uids: {allowed}")
         return
-    if is_default_address and not _is_root_or_us(server.uid):
+    if is_default_address and not is_root_or_us(server.uid):
         advice = _corosync_advice(server) if is_corosync else _general_advice(server)
         raise Security(f"{_describe(server, where)}. {advice}")
 
 
-def _is_root_or_us(uid: int) -> bool:
+def is_root_or_us(uid: int) -> bool:
+    """Return whether this uid is one that we trust by default."""
     # Use the effective uid: a setuid program must not trust the user who started it.
     return uid == 0 or (uid == os.geteuid() and not is_unmapped(uid))
 

@@ -147,7 +147,7 @@ class QuorumDevice:
         Exist: On entry, if corosync-qdevice is serving this node, or if a device with another name is
             registered anywhere in the cluster.
         Busy: On entry, if another program in this network namespace is running the device on this node.
-            A program that has stopped polling doesn't count.
+            A program that isn't polling only counts if it runs as root or as the same user.
         InvalidParam: On entry, if the name is invalid.
         TryAgain: On entry, if the daemon remains busy.
     """
