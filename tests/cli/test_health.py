@@ -24,7 +24,7 @@ from votequorum_ipc.cli.health.verdict import _figure_state
 from votequorum_ipc.node.overview import Observer
 from votequorum_ipc.qdevice.lease import NOT_CONFIRMED
 from votequorum_ipc.qdevice.record import Ballot, open_recorder
-from votequorum_ipc.qdevice.run import DECISION_FAILED, SAID_NO, STORE_HUNG
+from votequorum_ipc.qdevice.run import DECISION_FAILED, SAID_NO, SAID_YES, STORE_HUNG
 from votequorum_ipc.testing import (
     ClusterConfig,
     DeviceConfig,
@@ -373,6 +373,22 @@ def test_outage_names_no_unused_threshold(unused_address: str) -> None:
     result = CliRunner().invoke(app, ["health", "-c", "votes=1:", "--address", unused_address])
     assert result.exit_code == 3
     assert "no effect" not in result.output
+
+
+@pytest.mark.parametrize(
+    ("reason", "wait_for_all", "state"),
+    [("node 1 holds the lease", True, 1), ("node 1 holds the lease", False, 0), (SAID_YES, True, 0)],
+)
+def test_lease_with_wait_for_all(reason, wait_for_all, state, tmp_path, monkeypatch):
+    monkeypatch.setenv("RUNTIME_DIRECTORY", str(tmp_path))
+    with simulated_cluster_in_thread(nodes=2, device=DeviceConfig(), wait_for_all=wait_for_all) as cluster:
+        cluster.qdevice(1, True, name="disk")
+        cluster.qdevice(2, True, name="disk")
+        with open_recorder(tmp_path, "disk", cluster.address(1)) as record:
+            record(Ballot(True, reason))
+            result = CliRunner().invoke(app, ["health", "--address", cluster.address(1)])
+    assert result.exit_code == state, result.stdout
+    assert result.stdout.count("wait_for_all prevents a failover") == wait_for_all
 
 
 def test_unconfirmed_lease_is_not_ok(tmp_path: Path, monkeypatch) -> None:

@@ -1,4 +1,4 @@
-"""Finds out whether this node's quorum device is unable to decide.
+"""Finds out whether this node's quorum device is unable to decide, or unable to fail over.
 
 A device whose vote callback fails keeps polling, and votes no. To corosync, a `Lease` without its store
 therefore looks like a healthy device on standby. Only the device's state file has the reason.
@@ -11,14 +11,19 @@ import socket
 from dataclasses import replace
 
 from .._addresses import Address
+from ..node.explain import KNOWN_LEASE_CONFLICT, conflicts_with_lease
 from ..node.overview import Overview
-from .lease import NOT_CONFIRMED
+from ..types import ClusterStatus
+from .lease import HOLDS_LEASE, NOT_CONFIRMED
 from .record import SYSTEM_DIRECTORY, Ballot, read_record, runtime_directory
 from .run import is_failed_decision
 
 
 def with_device_failure(overview: Overview, address: Address) -> Overview:
-    """Fill in `Overview.device_failure`, if the device's state file is in a default directory."""
+    """Fill in `Overview.device_failure`, if the device's state file is in a default directory.
+
+    If the file shows a `Lease` that conflicts with wait_for_all, add that to `Overview.setting_warnings`.
+    """
     if overview.reported is None or overview.reported.info is None:
         return overview
     name = overview.reported.info.qdevice_name
@@ -30,10 +35,18 @@ def with_device_failure(overview: Overview, address: Address) -> Overview:
     for directory in (runtime_directory(), SYSTEM_DIRECTORY):
         if directory is not None and (ballot := read_record(directory, name, address)):
             failure = ballot.reason if _is_failure(ballot) else ""
-            return replace(overview, device_failure=failure)
+            warnings = {**overview.setting_warnings, **_lease_warnings(ballot, overview.reported)}
+            return replace(overview, device_failure=failure, setting_warnings=warnings)
     return overview
 
 
 def _is_failure(ballot: Ballot) -> bool:
     # An unconfirmed lease can have the vote, but loses it as soon as the cluster needs it.
     return is_failed_decision(ballot) or ballot.reason.endswith(NOT_CONFIRMED)
+
+
+def _lease_warnings(ballot: Ballot, status: ClusterStatus) -> dict[str, str]:
+    message = ""
+    if HOLDS_LEASE in ballot.reason and conflicts_with_lease(status):
+        message = KNOWN_LEASE_CONFLICT
+    return {"lease_with_wait_for_all": message}

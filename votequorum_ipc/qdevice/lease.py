@@ -44,6 +44,9 @@ _MAX_WASTED_RENEWALS: Final = 5
 _FIRST_NUMBER: Final = 1
 """The number of the first record, which no other node may have seen."""
 
+HOLDS_LEASE: Final = "holds the lease"
+"""Part of `Lease.reason` in the holder's partition. It shows `health` that a device uses a `Lease`."""
+
 NOT_CONFIRMED: Final = "no other node has used the store yet, so a vote needs all nodes to be members"
 """The end of `Lease.reason` while the store only has its first record."""
 
@@ -252,7 +255,7 @@ class Lease:
             if record.excludes(view.node_id):
                 self.reason += ", and whose node list lacks this node"
             return False
-        self.reason = f"node {record.holder} holds the lease"
+        self.reason = f"node {record.holder} {HOLDS_LEASE}"
         if _needs_confirmation(record, view):
             self.reason += f", but {NOT_CONFIRMED}"
             return _has_all_nodes(view)

@@ -8,19 +8,20 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from ...errors import Access, CsError, InvalidParam, Security, TryAgain
-from ...node._config.configured_votes import member_votes
 from ...node._formatting.json_values import error_json
 from ...node.explain import (
+    KNOWN_LEASE_CONFLICT,
     LEASE_CONFLICT,
+    conflicts_with_lease,
     connectivity_remarks,
     corosync_qdevice_remark,
     is_failure,
+    may_depend_on_lease,
     unread,
     why_not_quorate,
 )
-from ...node.margin import is_corosync_qdevice
 from ...node.overview import Overview
-from ...types import ClusterStatus, InfoFlags
+from ...types import ClusterStatus
 from .figures import UNITS, Figure, figures_of
 from .ranges import allows
 
@@ -132,7 +133,7 @@ def judged(
             sentences.append(f"{figure.name} is unknown")
         elif state is not HealthState.OK and (status.quorate or not _is_covered(figure, status)):
             sentences.append(figure.problem or f"{figure.name} is {figure.value}")
-    sentences += _device_remarks(status, worst)
+    sentences += _device_remarks(overview, status, worst)
 
     # Without the statistics, a lost token would go unnoticed.
     if worst is HealthState.OK and is_failure(overview.errors.get("stats")):
@@ -183,37 +184,17 @@ def _summary(status: ClusterStatus) -> str:
     if is_zero and not margin.standby:
         return summary
     summary += f", {margin.text(status.names)}"
-    if _may_depend_on_lease(status) and not margin.standby and not _conflicts_with_lease(status):
+    if may_depend_on_lease(status) and not margin.standby and not conflicts_with_lease(status):
         summary += f"; {_LEASE_HINT}"
     return summary
 
 
-def _device_remarks(status: ClusterStatus, state: HealthState) -> Iterator[str]:
+def _device_remarks(overview: Overview, status: ClusterStatus, state: HealthState) -> Iterator[str]:
     if state is not HealthState.OK and (remark := corosync_qdevice_remark(status)):
         yield remark
-    # This doesn't change the state, because a device that keeps voting does survive the failure.
-    if _conflicts_with_lease(status):
+    # This doesn't change the state, because an unknown device may keep voting, and so survive the failure.
+    if conflicts_with_lease(status) and KNOWN_LEASE_CONFLICT not in overview.setting_warnings.values():
         yield LEASE_CONFLICT
-
-
-def _may_depend_on_lease(status: ClusterStatus) -> bool:
-    """Return whether an unknown device votes, and one node's failure can end quorum if that vote pauses."""
-    if status.info is None or status.margin is None:
-        return False
-    return status.margin.unconditional == 0 and not is_corosync_qdevice(status.info)
-
-
-def _conflicts_with_lease(status: ClusterStatus) -> bool:
-    """Return whether wait_for_all is on, and the survivors of some failure need an unknown device's vote."""
-    info = status.info
-    if info is None or InfoFlags.WAIT_FOR_ALL not in info.flags:
-        return False
-    if len(status.members) == 1 or not _may_depend_on_lease(status):
-        return False
-    if InfoFlags.QDEVICE_MASTER_WINS in info.flags:
-        return True
-    remaining = [member_votes(info) - member.info.node_votes for member in status.members if member.info]
-    return any(votes < info.quorum <= votes + info.qdevice_votes for votes in remaining)
 
 
 def _figure_state(value: float | None, warning: str, critical: str) -> HealthState:
