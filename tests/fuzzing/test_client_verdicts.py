@@ -8,7 +8,7 @@ import pytest
 
 from harness.waiting import DEADLINE
 from votequorum_ipc.fuzzing import ProgramFailed, check_client
-from votequorum_ipc.fuzzing._check_client import against_hostile_server
+from votequorum_ipc.fuzzing._check_client import ending
 from votequorum_ipc.fuzzing._hostile_server.activity import Activity
 from votequorum_ipc.fuzzing._programs.memory import process_memory
 from votequorum_ipc.strategies import ServerScript
@@ -63,7 +63,7 @@ def waiting_client(unused_address, monkeypatch):
     """
     server_waits = threading.Event()
     wait_for_client = Activity.wait_for_client
-    wait_for_exit = against_hostile_server.wait_for_exit
+    wait_for_exit = ending.wait_for_exit
 
     async def announce_wait(*args):
         server_waits.set()
@@ -71,11 +71,11 @@ def waiting_client(unused_address, monkeypatch):
 
     def expire_once(process, timeout):
         assert server_waits.wait(DEADLINE)
-        monkeypatch.setattr(against_hostile_server, "wait_for_exit", wait_for_exit)
+        monkeypatch.setattr(ending, "wait_for_exit", wait_for_exit)
 
     monkeypatch.setattr(Activity, "wait_for_client", announce_wait)
-    monkeypatch.setattr(against_hostile_server, "wait_for_exit", expire_once)
-    monkeypatch.setattr(against_hostile_server, "IDLE_TIMEOUT", 0)
+    monkeypatch.setattr(ending, "wait_for_exit", expire_once)
+    monkeypatch.setattr(ending, "IDLE_TIMEOUT", 0)
     monkeypatch.setattr(process_memory, "healthy_runs", {})
     handshake = CONNECTION_REQUEST.encode(max_msg_size=8192).hex()
     return [sys.executable, "-IS", "-c", WAITS_FOR_DISCONNECT, unused_address, handshake]

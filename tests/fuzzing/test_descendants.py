@@ -8,7 +8,7 @@ import pytest
 
 from harness.waiting import DEADLINE, eventually
 from votequorum_ipc.fuzzing import ProgramFailed, check_client
-from votequorum_ipc.fuzzing._check_client import against_hostile_server
+from votequorum_ipc.fuzzing._check_client import ending
 from votequorum_ipc.fuzzing._programs import descendants
 from votequorum_ipc.fuzzing._programs.processes import process_state
 from votequorum_ipc.strategies import ServerScript
@@ -23,8 +23,8 @@ class Helper:
         self.path = path
         self.pid = None
         self.interruption = None
-        self._wait_for_exit = against_hostile_server.wait_for_exit
-        monkeypatch.setattr(against_hostile_server, "wait_for_exit", self._wait)
+        self._wait_for_exit = ending.wait_for_exit
+        monkeypatch.setattr(ending, "wait_for_exit", self._wait)
 
     def _wait(self, process, timeout):
         eventually(lambda: self.path.exists() and self.path.read_text().endswith("\n"))

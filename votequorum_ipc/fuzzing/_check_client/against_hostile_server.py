@@ -7,16 +7,18 @@ import math
 import subprocess
 import tempfile
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import IO, Final
 
 from ...strategies import Frame, ServerScript
+from .._hostile_server.session import Session
 from .._programs.descendants import kill_with_descendants
-from .._programs.processes import describe_exit, output_text, wait_for_exit
+from .._programs.processes import describe_exit, output_text
 from .._programs.sanitizers import sanitizer_environment
 from .._shrinking.time_limits import Run
 from ..command import Command
-from ..server import IDLE_TIMEOUT, running_server
+from ..server import running_server
+from .ending import CODES_AFTER_TERMINATION, Ending, RunningClient
 from .pauses import Patience, patience_for, remember_pause
 from .verdict import exit_problem, find_report, output_excerpt, wait_for_children
 
@@ -62,53 +64,50 @@ class ClientCheck:
         __tracebackhide__ = True
         command = self.command
         patience = self._patience(is_healthy_run)
-        may_cut_short = is_healthy_run and self.idle_timeout != math.inf
-        timeout = CLIENT_TIMEOUT if may_cut_short and run.timeout == math.inf else run.timeout
         with tempfile.TemporaryFile() as stdout, tempfile.TemporaryFile() as stderr:
-            with contextlib.ExitStack() as listening:
-                server = listening.enter_context(
-                    running_server(
-                        script,
-                        self.address,
-                        None,
-                        patience.idle_timeout,
-                        patience.activity_limit,
-                        patience.final_timeout,
-                    )
-                )
+            with (
+                running_server(
+                    script,
+                    self.address,
+                    None,
+                    patience.idle_timeout,
+                    patience.activity_limit,
+                    patience.final_timeout,
+                ) as server,
+                _started(command, stdout, stderr, run) as process,
+            ):
+                client = RunningClient(process, [stdout, stderr], server)
+                if not is_healthy_run:
+                    ending = client.end_hostile_run(run.timeout, never_gives_up=patience.never_gives_up)
+                elif self.idle_timeout == math.inf:
+                    ending = client.wait(run.timeout)
+                else:
+                    duration = CLIENT_TIMEOUT if run.timeout == math.inf else run.timeout
+                    ending = client.end_healthy_run(duration, run.timeout)
                 session = server.session
-                activity = session.activity
-                with _started(command, stdout, stderr, run) as process:
-                    returncode = wait_for_exit(process, timeout)
-                    longest_pause = max(activity.longest_pause, activity.idle_time())
-                    activity_limit = math.inf
-                    if returncode is None and may_cut_short:
-                        if session.senders and longest_pause > IDLE_TIMEOUT:
-                            # A client that polls, or handles events, until corosync stops is not hung.
-                            listening.close()
-                            longest_pause = activity.longest_pause
-                            activity_limit = session.activity_at_new_message
-                            returncode = wait_for_exit(process, run.timeout)
-                        elif timeout < run.timeout:
-                            returncode = wait_for_exit(process, run.timeout)
+                longest_silence = session.activity.longest_silence()
 
+            returncode = ending.returncode
+            exit_codes = self.exit_codes
+            if ending.is_terminated:
+                exit_codes = CODES_AFTER_TERMINATION.union(exit_codes)
             run.timed_out = returncode is None
             wait_for_children(command, [stdout, stderr], run)
             report = find_report(command, returncode, [stderr, stdout])
             was_tested = True
             if returncode is None:
-                description = f"did not exit within {run.timeout:g} seconds"
-            elif problem := exit_problem(returncode, self.exit_codes, report, stderr, self.check_exceptions):
+                description = _describe_hang(ending, session, run.timeout)
+            elif problem := exit_problem(returncode, exit_codes, report, stderr, self.check_exceptions):
                 description = problem
             elif not server.connections:
                 description = f"{describe_exit(returncode)} without connecting to {self.address}"
                 was_tested = False
-            elif is_healthy_run and not activity.count:
+            elif is_healthy_run and not session.activity.count:
                 description = f"{describe_exit(returncode)} without sending libqb's handshake"
                 was_tested = False
             else:
                 if is_healthy_run:
-                    remember_pause(command, longest_pause, activity_limit)
+                    _remember_healthy_run(command, ending, session, longest_silence)
                     run.memory.has_healthy_run = True
                 sent = tuple(message.frame() for message in session.sent if message.layout is not None)
                 return Success(
@@ -122,9 +121,31 @@ class ClientCheck:
     def _patience(self, is_healthy_run: bool) -> Patience:
         if is_healthy_run:
             return Patience(math.inf)
+        patience = patience_for(self.command) or Patience()
         if self.idle_timeout is None:
-            return patience_for(self.command) or Patience()
-        return Patience(self.idle_timeout)
+            return patience
+        return replace(patience, idle_timeout=self.idle_timeout, final_timeout=self.idle_timeout)
+
+
+def _remember_healthy_run(command: Command, ending: Ending, session: Session, longest_silence: float) -> None:
+    if not ending.is_shut_down:
+        remember_pause(command, longest_silence)
+        return
+    # Waiting for the disconnect is not a pause.
+    pause = session.activity.longest_pause
+    remember_pause(command, pause, session.activity_at_new_message, never_gives_up=ending.is_terminated)
+
+
+def _describe_hang(ending: Ending, session: Session, timeout: float) -> str:
+    description = f"did not exit within {timeout:g} seconds"
+    if ending.is_shut_down:
+        return f"{description} of being disconnected; if it pauses before it reconnects, raise timeout"
+    if session.reconnects.refusals:
+        return (
+            f"{description}, although the server refused to let it reconnect; "
+            "a client that is meant to keep trying needs a healthy run first"
+        )
+    return description
 
 
 @contextlib.contextmanager

@@ -1,0 +1,99 @@
+"""Wait for a client to exit, and bring its run to an end if it needs corosync to go away first.
+
+There are three kinds of correct client. One finishes by itself. The second runs until corosync is gone, so
+the server must disconnect and refuse it. The third never gives up reconnecting, so we must then terminate it.
+Only a healthy run can tell that from a bug.
+"""
+
+from __future__ import annotations
+
+import signal
+import subprocess
+from dataclasses import dataclass
+from typing import IO, Final
+
+from .._programs.descendants import kill_with_descendants, wait_until_idle
+from .._programs.processes import Stopwatch, wait_for_exit
+from ..command import STOP_TIMEOUT
+from ..server import IDLE_TIMEOUT, RunningServer
+
+CODES_AFTER_TERMINATION: Final = frozenset({0, 1, -signal.SIGTERM, 128 + signal.SIGTERM, -signal.SIGKILL})
+"""The exit statuses that are normal for a client that we have terminated."""
+
+_POLL_INTERVAL: Final = 0.01
+
+_PERSISTENT_RECONNECTS: Final = 2
+"""The number of reconnects that earns a client a second timeout."""
+
+
+@dataclass(frozen=True)
+class Ending:
+    """How a run has ended."""
+
+    returncode: int | None
+    """None if the client hangs."""
+    is_shut_down: bool = False
+    """Whether we have ended a healthy run by shutting down the server."""
+    is_terminated: bool = False
+
+
+@dataclass(frozen=True)
+class RunningClient:
+    """A client and its server."""
+
+    process: subprocess.Popen[bytes]
+    outputs: list[IO[bytes]]
+    server: RunningServer
+
+    def wait(self, timeout: float, *, never_gives_up: bool = False) -> Ending:
+        """Wait for the client to exit. If it never gives up, terminate it after a refusal."""
+        if not never_gives_up:
+            return Ending(wait_for_exit(self.process, timeout))
+        is_terminated = self._terminate_after_refusal(timeout, earlier_refusals=0)
+        return Ending(self.process.returncode, is_terminated=is_terminated)
+
+    def end_healthy_run(self, duration: float, timeout: float) -> Ending:
+        """Serve the client for `duration` seconds. `timeout` is the same, or infinite."""
+        if (returncode := wait_for_exit(self.process, duration)) is not None:
+            return Ending(returncode)
+        session = self.server.session
+        if not session.senders or session.activity.longest_silence() <= IDLE_TIMEOUT:
+            return self.wait(timeout - duration)
+
+        # A client that polls, or handles events, until corosync stops is not hung.
+        self.server.shut_down()
+        # Its first attempts to reconnect prove nothing, because it may yet give up, or hang.
+        wait_for_exit(self.process, duration)
+        is_terminated = self._terminate_after_refusal(timeout, earlier_refusals=session.reconnects.refusals)
+        return Ending(self.process.returncode, is_shut_down=True, is_terminated=is_terminated)
+
+    def end_hostile_run(self, timeout: float, *, never_gives_up: bool) -> Ending:
+        """Wait for the client. If the server's patience has kept it running, end that, and wait once more."""
+        ending = self.wait(timeout, never_gives_up=never_gives_up)
+        session = self.server.session
+        is_reconnecting = session.reconnects.count >= _PERSISTENT_RECONNECTS
+        # If a fault makes it skip many calls, a client needs as many polls to reach the activity limit.
+        is_polling = bool(session.senders) and session.activity.is_below_limit
+        if ending.returncode is None and (is_reconnecting or is_polling):
+            session.reconnects.is_refusing = True
+            session.activity.reach_limit()
+            return self.wait(timeout, never_gives_up=never_gives_up)
+        return ending
+
+    def _terminate_after_refusal(self, timeout: float, earlier_refusals: int) -> bool:
+        """Terminate the client once it has handled a refusal. Return False if it exits, or on timeout."""
+        session = self.server.session
+        stopwatch = Stopwatch()
+        while wait_for_exit(self.process, _POLL_INTERVAL) is None and stopwatch.elapsed() < timeout:
+            is_locked_out = session.reconnects.refusals > earlier_refusals and not session.senders
+            # A busy client may be about to crash in its error handling.
+            if is_locked_out and wait_until_idle([self.process.pid], 0) and self.process.poll() is None:
+                self._terminate()
+                return True
+        return False
+
+    def _terminate(self) -> None:
+        self.process.terminate()
+        wait_for_exit(self.process, STOP_TIMEOUT)
+        kill_with_descendants(self.process, self.outputs)
+        self.process.wait()
