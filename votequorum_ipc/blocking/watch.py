@@ -83,9 +83,9 @@ class QuorumWatcher(Iterator[QuorumView]):
     def __exit__(self, *exc_info: object) -> None:
         self.close()
 
-    def __iter__(self) -> Self:
+    def __iter__(self) -> _ViewIterator:
         aiter(self._watcher)
-        return self
+        return _ViewIterator(self)
 
     def __next__(self) -> QuorumView:
         return self.next_view()
@@ -134,6 +134,19 @@ class QuorumWatcher(Iterator[QuorumView]):
     def close(self) -> None:
         """Close all connections. Pending calls raise `BadHandle`. Safe to call from a signal handler."""
         close_blocking(self._watcher.aclose, None, self._lock)
+
+
+class _ViewIterator(Iterator[QuorumView]):
+    """Separate from the watcher, because `yield from` closes its iterator when the generator is abandoned."""
+
+    def __init__(self, watcher: QuorumWatcher) -> None:
+        self._watcher = watcher
+
+    def __next__(self) -> QuorumView:
+        return self._watcher.next_view()
+
+    def close(self) -> None:
+        """Support `contextlib.closing`. As with a handle's iterator, this has no effect."""
 
 
 def watch_quorum(
