@@ -146,6 +146,14 @@ async def test_no_false_alarm_without_sockets(autojump_clock, three, waits):
         assert (await watcher.current()).quorate
 
 
+async def test_pause_is_detected_without_sockets(autojump_clock, late_records, three, waits):
+    async with watch_quorum(three.address(3)) as watcher:
+        await watcher.current()
+        pause_and_isolate(three, autojump_clock)
+        waits.side_effect = NoResources("too many open files")
+        assert isinstance((await watcher.current()).error, BeingDecided)
+
+
 async def test_closing_ends_wait(autojump_clock, three, waits):
     async def pause_and_wait(*args):
         three.pause(3)

@@ -74,7 +74,7 @@ class Follower:
         self.services = services
         self.ring_check = RingCheck(services)
         self._subscriptions = Subscriptions(services, on_close=self.ring_check.aclose)
-        self._timers = OverdueTimers(services)
+        self._timers = OverdueTimers(services, self.ring_check.pauses)
         self._record = record
         self._pending = pending or PendingDecision()
         self._confirm_interval = math.inf if pending is None else CONFIRM_INTERVAL
@@ -287,7 +287,7 @@ class Follower:
         self._is_deferring = False
         self._timers.on_response()
         # The statistics come last, so that they show a pause that has interrupted the query.
-        if not await self._timers.wait(self.failover.token):
+        if not await self._timers.wait(self.failover):
             return Retry.LATE
         checked_at = self._timers.responded_at  # A pause may have begun since then.
         is_intact = await self.ring_check.is_intact(self._announced.ring_id, self.failover)

@@ -17,7 +17,9 @@ from ...errors import BadHandle, CsError, TryAgain
 from ...ipc import sibling
 from ...ipc.attempts import Attempts
 from ...ipc.handshake import put_timers_first, wait_for_timers
+from .._config.failover_times import FailoverTimes
 from ..services import Services
+from .pauses import PauseDetector
 
 _MAX_ATTEMPTS: Final = 3
 
@@ -25,10 +27,11 @@ _MAX_ATTEMPTS: Final = 3
 class OverdueTimers:
     """Tracks whether one corosync process may have been paused since it last ran its timers."""
 
-    def __init__(self, services: Services) -> None:
+    def __init__(self, services: Services, pauses: PauseDetector) -> None:
         self.responded_at = steady_time()
         """The time of the last response. `wait` only covers the pauses before that time."""
         self._services = services
+        self._pauses = pauses
         self._longest_gap = 0.0
         """The longest time between two responses since the last `wait`, in seconds."""
         self._connecting = Attempts()
@@ -45,7 +48,7 @@ class OverdueTimers:
         self._longest_gap = max(self._longest_gap, now - self.responded_at)
         self.responded_at = now
 
-    async def wait(self, token_timeout: float) -> bool:
+    async def wait(self, failover: FailoverTimes) -> bool:
         """Let corosync record any pause. Return False if every attempt took long enough to hide another one.
 
         Raises:
@@ -53,7 +56,7 @@ class OverdueTimers:
             BadHandle: If `close` is called in the meantime.
         """
         attempts = 0
-        while self._longest_gap > token_timeout:
+        while self._longest_gap > failover.token:
             if attempts == _MAX_ATTEMPTS:
                 return False
             attempts += 1
@@ -62,7 +65,11 @@ class OverdueTimers:
             except (TryAgain, BadHandle):
                 raise
             except CsError:
-                break  # As when the statistics are unavailable, we have to assume that there was no pause.
+                if self._services.statistics.current is None:
+                    break  # Without statistics, we have to assume that there was no pause.
+                # We may be out of file descriptors. Counting tokens is slower, but needs no new connection.
+                self._pauses.on_resume(steady_time(), failover)
+                self._longest_gap = 0.0
         return True
 
     async def _let_timers_run(self) -> None:
