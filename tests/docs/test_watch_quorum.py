@@ -1,4 +1,4 @@
-"""Follow the first run of docs/library/watch-quorum.md. test_howto.py covers its service."""
+"""Follow the programs of docs/library/watch-quorum.md. test_howto.py covers its service."""
 
 import pytest
 
@@ -22,3 +22,11 @@ def test_views_after_split_and_heal(host):
         expect(program, isolated)
         print("heal", file=cluster.stdin, flush=True)
         expect(program, healed)
+
+
+@pytest.mark.slow
+def test_rebalancing(host):
+    with serve(host) as cluster, python(host, "-c", code_blocks(PAGE, "python")[2]) as program:
+        expect(program, "rebalance across [1, 2, 3]\n")
+        print("split 1:3", file=cluster.stdin, flush=True)
+        expect(program, "rebalance across [1, 2]\n")

@@ -3,7 +3,15 @@
 import pytest
 
 from tests.node.support import NOT_QUORATE, QUORATE, UNKNOWN
-from votequorum_ipc import Connected, ExpectedVotesChanged, QuorumChanged, QuorumView, cluster_status
+from votequorum_ipc import (
+    Connected,
+    ExpectedVotesChanged,
+    Library,
+    Lost,
+    QuorumChanged,
+    QuorumView,
+    cluster_status,
+)
 from votequorum_ipc.node._watching.next_view import Handover, Origin
 from votequorum_ipc.testing import simulated_cluster
 
@@ -16,9 +24,9 @@ async def publish(autojump_clock):
     def publish(views, state, *changes):
         for change in changes:
             views.record(change)
-        pending = views.pending
         known = None if state is UNKNOWN else status
-        views.publish(QuorumView(state, 0, known, tuple(pending.changes), pending.dropped, None))
+        due, dropped = views.next_changes(known)
+        views.publish(QuorumView(state, 0, known, due, dropped, None, known))
 
     return publish
 
@@ -86,3 +94,34 @@ async def test_interruption_restarts_since(autojump_clock, views, publish, chang
     publish(views, QUORATE, Connected())
     views.record(change)
     assert views.state_since(QUORATE, now=7) == since
+
+
+@pytest.mark.parametrize("first_state", [UNKNOWN, QUORATE])
+async def test_change_waits_for_decided_view(autojump_clock, views, publish, first_state):
+    """With QUORATE, another task's query has found the change, and the iterator has missed that view."""
+    publish(views, first_state, Connected())
+    publish(views, UNKNOWN)
+    assert views.take().changes == ()
+    assert not views.has_update
+    publish(views, QUORATE)
+    assert views.take().changes == (Connected(),)
+
+
+@pytest.mark.parametrize("loss", [Lost(Library("exited")), QuorumChanged(False)], ids=["lost", "quorum"])
+async def test_loss_does_not_wait(autojump_clock, publish, loss):
+    views = Handover(limit=3)
+    views.iterate("task")
+    publish(views, UNKNOWN, ExpectedVotesChanged(5), loss, Connected())
+    assert views.take().changes == (ExpectedVotesChanged(5), loss)
+    publish(views, NOT_QUORATE)
+    assert views.take().changes == (Connected(),)
+
+
+async def test_waiting_changes_are_limited(autojump_clock, views, publish):
+    changes = [ExpectedVotesChanged(votes) for votes in range(5)]
+    for change in changes:
+        publish(views, UNKNOWN, change)
+    assert views.take().dropped == 0
+    publish(views, QUORATE)
+    view = views.take()
+    assert (view.changes, view.dropped) == (tuple(changes[3:]), 3)

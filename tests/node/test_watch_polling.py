@@ -239,9 +239,11 @@ async def test_cached_state_is_not_trusted_if_corosync_hangs(autojump_clock, clu
             await anext(watcher)
     cluster.pause(1)
     await trio.sleep(10)
-    view = await anext(watcher)
-    assert view.quorate is None
-    assert any(isinstance(change, MembershipChanged) for change in view.changes)
+    assert (await anext(watcher)).quorate is None
+    cluster.resume(1)
+    while (view := await anext(watcher)).quorate is None:
+        pass
+    assert any(isinstance(change, MembershipChanged) and change.left == (3,) for change in view.changes)
 
 
 async def test_frozen_daemon_is_detected_with_short_timeouts(autojump_clock, cluster, watcher):

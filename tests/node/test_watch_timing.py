@@ -134,10 +134,11 @@ async def test_change_after_undecided_first_view_is_reported(autojump_clock, pro
     ):
         cluster.set_statistic(1, token_age, 60_000)
         view = await anext(watcher)
-        assert (type(view.error), view.changes) == (BeingDecided, (Connected(),))
+        assert (type(view.error), view.changes) == (BeingDecided, ())
         cluster.set_statistic(1, token_age, 0)
         cluster.partition({1, 2}, {3})
         view = await anext(watcher)
+        assert view.changes[0] == Connected()
         assert [change.left for change in view.changes if isinstance(change, MembershipChanged)] == [(3,)]
 
 

@@ -47,10 +47,10 @@ from votequorum_ipc import (
     TrackFlags,
     TryAgain,
     Votequorum,
-    watch_quorum,
 )
 from votequorum_ipc._runtime.backend import current, move_on_after, sleep
 from votequorum_ipc.ipc import lingering
+from votequorum_ipc.node.watch import EagerWatcher
 
 MIN_QUORATE_NODES = 2
 """Minimum number of nodes in a quorate partition. The three nodes and the device have one vote each."""
@@ -200,7 +200,8 @@ class Client:
 
     async def _watch(self) -> None:
         history: list[Any] = []
-        async with watch_quorum() as watcher:
+        # The history starts from the status of the view that has `Connected`, so changes must not wait.
+        async with EagerWatcher(None) as watcher:
             try:
                 async for view in watcher:
                     self.counts["views"] += 1

@@ -169,7 +169,9 @@ class QuorumView:
             up in a view. Each `trio.run` has its own clock, so a later run cannot interpret this time.
         status: The complete status; None if the state is UNKNOWN.
         changes: The changes since the previous view, in the order in which votequorum reported them. Name
-            changes come last, because cmap's notifications are not ordered relative to votequorum's.
+            changes come last, because cmap's notifications are not ordered relative to votequorum's. While
+            corosync is deciding or unreachable, the changes after the last `Lost` or loss of quorum wait for
+            the next decided view.
         dropped: How many older changes were dropped from `changes` because too many had accumulated.
         error: Why the state is UNKNOWN, or None in any other state. Expect to see a `BeingDecided` error here
             for a few seconds during every failover.

@@ -1,8 +1,8 @@
 """The core of `monitor`, which watches quorum and link status and reports each change as a `Notice`.
 
-One task waits for quorum changes, using a watcher from `watch_quorum`. A second task polls the links. With
-`--exec`, a third task needs the current state each time it is about to run the user's command. It has the
-first task make that query, because a watcher only gives one task each change exactly once.
+One task waits for quorum changes, using an `EagerWatcher`. A second task polls the links. With `--exec`, a
+third task needs the current state each time it is about to run the user's command. It has the first task make
+that query, because a watcher only gives one task each change exactly once.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from ...errors import Access, Security
 from ...node._formatting.json_values import overview_json
 from ...node._formatting.notices import Notice, NoticeTracker
 from ...node.overview import Observer, Overview
-from ...node.watch import watch_quorum
+from ...node.watch import EagerWatcher
 from ...types import QuorumState, QuorumType, QuorumView
 
 LINK_SECONDS: Final = 2.0
@@ -40,7 +40,7 @@ class Watching:
     """
 
     def __init__(self, address: str | None, timeout: float, on_notice: Callable[[Notice], None]) -> None:
-        watcher = watch_quorum(address, patience=timeout, require_provider=False)
+        watcher = EagerWatcher(address, patience=timeout, require_provider=False)
         self._observer = Observer(watcher=watcher)
         self._on_notice = on_notice
         self._news = NoticeTracker()

@@ -15,6 +15,9 @@ In every case, the view must also tell the task something new, and must not have
 
 The iterating task can also get views from `current`. Their changes count as seen. Their state doesn't replace
 that of the iterator's last view, because the code that acts on the state may only be in the loop.
+
+A view without a quorum decision has no members, and many programs skip it. Changes therefore wait for the
+next decided view. A loss of the connection or of quorum never waits, and takes the earlier changes with it.
 """
 
 from __future__ import annotations
@@ -24,7 +27,7 @@ import enum
 from collections.abc import Hashable, Iterable
 from dataclasses import replace
 
-from ...types import Change, Connected, QuorumChanged, QuorumState, QuorumView, RingId
+from ...types import Change, ClusterStatus, Connected, Lost, QuorumChanged, QuorumState, QuorumView, RingId
 
 
 class Origin(enum.Enum):
@@ -57,9 +60,22 @@ class _ChangeLog:
             self.changes.popleft()
             self.dropped += 1
 
-    def clear(self) -> None:
-        self.changes.clear()
-        self.dropped = 0
+    def until_last_loss(self) -> tuple[Change, ...]:
+        """Return the changes up to the last loss of the connection or of quorum, if there is one."""
+        changes = list(self.changes)
+        while changes and not _is_loss(changes[-1]):
+            changes.pop()
+        return tuple(changes)
+
+    def remove_reported(self, view: QuorumView) -> None:
+        """Forget what `view` has reported. It must have the oldest changes."""
+        for _ in view.changes:
+            self.changes.popleft()
+        self.dropped -= view.dropped
+
+
+def _is_loss(change: Change) -> bool:
+    return isinstance(change, Lost) or (isinstance(change, QuorumChanged) and not change.quorate)
 
 
 class Handover:
@@ -67,16 +83,18 @@ class Handover:
 
     Args:
         limit: The maximum number of changes in one view.
+        holds_changes: Whether changes wait for a decided view.
     """
 
-    def __init__(self, limit: int) -> None:
+    def __init__(self, limit: int, *, holds_changes: bool = True) -> None:
         self.latest: QuorumView | None = None
         self.pending = _ChangeLog(limit)
-        """The changes since the latest view."""
+        """The changes that no view has reported yet."""
         self.iterator: Hashable = None
         """The task that most recently requested the next view, if any."""
         self.cancellations = 0
         """How many of the iterator's calls have been cancelled since its last view."""
+        self._holds_changes = holds_changes
         self._unseen = _ChangeLog(limit)
         """The changes up to the latest view that the iterator has not seen."""
         self._seen: QuorumView | None = None
@@ -105,12 +123,23 @@ class Handover:
             return self.latest.since
         return now
 
+    def next_changes(self, reported: ClusterStatus | None) -> tuple[tuple[Change, ...], int]:
+        """Return `changes` and `dropped` for the next view, whose status is `reported`."""
+        return self._due(self.pending, reported)
+
+    def _due(self, log: _ChangeLog, reported: ClusterStatus | None) -> tuple[tuple[Change, ...], int]:
+        is_decided = reported is not None and not reported.being_decided
+        if is_decided or not self._holds_changes:
+            return tuple(log.changes), log.dropped
+        changes = log.until_last_loss()
+        return changes, log.dropped if changes else 0
+
     def publish(self, view: QuorumView) -> None:
-        """Make `view` the latest view. It must contain the `pending` changes."""
+        """Make `view` the latest view. It must contain the `next_changes`."""
         if self.iterator is not None:
             self._unseen.extend(view.changes, view.dropped)
         self.latest = view
-        self.pending.clear()
+        self.pending.remove_reported(view)
         self._is_interrupted = False
 
     # --- Handing views over ---
@@ -139,7 +168,8 @@ class Handover:
         """Whether the latest view would tell the iterator something new."""
         if self.iterator is None or self.latest is None:
             return False
-        if self._unseen.changes or (self._has_loop and not self._has_yielded):
+        changes, _ = self._due(self._unseen, self.latest.reported)
+        if changes or (self._has_loop and not self._has_yielded):
             return True
         state = self.latest.state
         return any(view is None or view.state is not state for view in (self._seen, self._iterated))
@@ -176,15 +206,15 @@ class Handover:
         return self.take_current()
 
     def take_current(self) -> QuorumView:
-        """Return the latest view with all changes that the task has not seen. They then count as seen."""
+        """Return the latest view with the due changes that the task has not seen. They then count as seen."""
         view = self.latest
         assert view is not None
         self._seen = view
         self._expired = None
-        unseen = self._unseen
-        if len(unseen.changes) != len(view.changes) or unseen.dropped != view.dropped:
-            view = replace(view, changes=tuple(unseen.changes), dropped=unseen.dropped)
-        unseen.clear()
+        changes, dropped = self._due(self._unseen, view.reported)
+        if len(changes) != len(view.changes) or dropped != view.dropped:
+            view = replace(view, changes=changes, dropped=dropped)
+        self._unseen.remove_reported(view)
         if not self.has_update:
             self.cancellations = 0
         return view

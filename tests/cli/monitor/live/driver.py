@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import functools
 import html
+import math
 import re
 from collections.abc import AsyncIterator, Callable, Coroutine
 from dataclasses import replace
@@ -19,9 +20,10 @@ from typing import Any
 from textual.pilot import Pilot
 
 from harness.waiting import DEADLINE
-from votequorum_ipc import NodelistNotification, blocking, watch_quorum
+from votequorum_ipc import NodelistNotification, blocking
 from votequorum_ipc.cli.monitor.live.app import LiveApp, ScreenClock
 from votequorum_ipc.node.overview import Observer
+from votequorum_ipc.node.watch import EagerWatcher
 
 NOON = 1_795_176_000.0
 """2026-11-20 12:00:00 UTC."""
@@ -65,7 +67,7 @@ class AppDriver:
     async def watch(self, address: str) -> None:
         """From now on, query the node at this address."""
         # With a timeout, a query that is stalled for two seconds would be reported as a pending decision.
-        observer = Observer(watcher=watch_quorum(address, patience=None), seconds=DEADLINE)
+        observer = Observer(watcher=EagerWatcher(address, patience=math.inf), seconds=DEADLINE)
         self._observer = await self._resources.enter_async_context(observer)
 
     async def poll(self) -> None:

@@ -21,7 +21,7 @@ from votequorum_ipc.cli.monitor.live.app import SPANS, LiveApp, Pane
 from votequorum_ipc.cli.monitor.live.demo import demo_cluster, scenes
 from votequorum_ipc.cli.monitor.live.freshness import POLL_INTERVAL
 from votequorum_ipc.node.overview import Observer
-from votequorum_ipc.node.watch import watch_quorum
+from votequorum_ipc.node.watch import EagerWatcher
 from votequorum_ipc.testing import SimulatedClusterProxy, simulated_cluster_in_thread
 
 from .driver import NOON, AppDriver, drive_app, in_asyncio, rows_of
@@ -191,7 +191,7 @@ class SignallingApp(LiveApp):
     poll_interval = link_poll_interval = 0.1
 
     def __init__(self, address: str | None, *, patience: float = 20) -> None:
-        observer = Observer(watcher=watch_quorum(address, patience=patience))
+        observer = Observer(watcher=EagerWatcher(address, patience=patience))
         super().__init__(observer, timeout=patience)
         self.redrawn = asyncio.Event()
 

@@ -17,7 +17,7 @@ import click
 
 from ...._util.extras import missing_package
 from ....node.overview import Observer
-from ....node.watch import watch_quorum
+from ....node.watch import EagerWatcher
 from ...common import exit_with_error
 
 
@@ -54,7 +54,7 @@ def run_live(
             cluster = stack.enter_context(demo_cluster())
             address = cluster.address(1)
             demo_scenes = scenes(cluster)
-        observer = Observer(watcher=watch_quorum(address, patience=timeout))
+        observer = Observer(watcher=EagerWatcher(address, patience=timeout))
         sys.exit(run_on_terminal(LiveApp(observer, timeout=timeout, scenes=demo_scenes)))
 
 
