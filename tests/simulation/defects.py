@@ -126,10 +126,10 @@ def _no_reconnect() -> contextlib.AbstractContextManager[Any]:
     """The watcher never reconnects after it loses the connection."""
     original = Poller._read_status
 
-    async def patched(self: Poller, follower: Follower) -> PollResult | TryAgain:
+    async def patched(self: Poller, *args: Any) -> PollResult | TryAgain:
         if self._connected is False:
             raise Library
-        return await original(self, follower)
+        return await original(self, *args)
 
     return mock.patch.object(Poller, "_read_status", patched)
 

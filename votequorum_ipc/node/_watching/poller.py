@@ -7,6 +7,7 @@ the request that is still pending.
 from __future__ import annotations
 
 import contextlib
+import functools
 from collections.abc import Callable
 from typing import Final
 
@@ -22,7 +23,7 @@ from .._following.results import RETRY_DELAY, Decided, PollResult, Retry, Undeci
 from ..follow import Follower
 from ..services import Reconnecting, Services
 from .liveness import Liveness
-from .timeouts import Timeouts
+from .timeouts import DECISION_SHARE, Timeouts
 
 _BUSY_RETRY_DELAY: Final = 0.1
 """Seconds before a query is retried if the daemon is busy."""
@@ -193,7 +194,7 @@ class Poller:
         started_at = steady_time()
         try:
             with scope:
-                return await self._follower.call(self._read_status)
+                return await self._follower.call(functools.partial(self._read_status, scope))
             return None
         finally:
             # If we were cancelled while closing dead connections, corosync doesn't owe us a response yet.
@@ -242,11 +243,11 @@ class Poller:
         if follower is not None:
             await follower.aclose()
 
-    async def _read_status(self, follower: Follower) -> PollResult | TryAgain:
+    async def _read_status(self, scope: SilenceScope, follower: Follower) -> PollResult | TryAgain:
         """Poll the follower. If this node turns out to have been absent, doubt its ring and poll again."""
         self.queried_at = boottime()  # Connecting may have taken long.
         self._timeouts.failover = follower.failover
-        result = await self._poll(follower)
+        result = await self._poll(scope, follower)
         if isinstance(result, Retry | TryAgain):
             return result
 
@@ -254,19 +255,22 @@ class Poller:
         resumed_at = absence.on_response(steady_time(), suspended(), knows_pauses=follower.knows_pauses)
         if resumed_at is not None:
             follower.ring_check.pauses.on_resume(resumed_at, follower.failover)
-            result = await self._poll(follower)
+            result = await self._poll(scope, follower)
             if isinstance(result, Retry | TryAgain):
                 return result
         self._timeouts.failover = follower.failover  # Polling may have found a reload.
         return result
 
-    async def _poll(self, follower: Follower) -> PollResult | TryAgain:
+    async def _poll(self, scope: SilenceScope, follower: Follower) -> PollResult | TryAgain:
         """Poll once. Return the error of a busy daemon, because raising it would drop the connection."""
         if not self._connected:
             # Changes are relative to the first status that we report, not to one that we have discarded.
             follower.reset_baseline()
+        # Only a request to votequorum can tell a deferred request from a hang, so keep some time for one.
+        # Retries and connecting may have used up most of the timeout.
+        deferred_after = min(self._timeouts.decision, DECISION_SHARE * scope.remaining)
         try:
-            return await follower.poll(self._timeouts.decision, self._timeouts.max_age)
+            return await follower.poll(deferred_after, self._timeouts.max_age)
         except TryAgain as error:
             return error
 
