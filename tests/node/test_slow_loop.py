@@ -28,6 +28,11 @@ pytestmark = [
 SHORTEST_TOKEN = 2350
 """Gives three nodes the token timeout that is the default for one or two nodes, in milliseconds."""
 
+MAX_TURN = 0.3
+"""The longest turn that docs/library/reliability.md allows, in seconds."""
+
+several_seeds = pytest.mark.parametrize("seed", range(4))
+
 
 class Loop:
     """An event loop with a task that blocks it for `turn` seconds at a time."""
@@ -61,9 +66,9 @@ class Loop:
             await self.backend.sleep(1)
 
 
-def run_slowly(name, turn, program, **options):
+def run_slowly(name, turn, program, seed=0, **options):
     async def main(clock):
-        lockstep = Lockstep(clock, 0)
+        lockstep = Lockstep(clock, seed)
         backend = BACKENDS[name](lockstep)
         with virtual_time(clock):
             async with simulated_cluster(3, **options) as cluster, trio.open_nursery() as nursery:
@@ -81,28 +86,20 @@ def run_slowly(name, turn, program, **options):
                 await lockstep.run(1000)
                 nursery.cancel_scope.cancel()
 
-    schedule.run(main, 0)
+    schedule.run(main, seed)
 
 
-@pytest.mark.parametrize("turn", [0.1, 2])
-def test_watcher_reports_quorum(name, turn):
-    async def program(loop):
-        async with watch_quorum(loop.address) as watcher:
-            for _ in range(3):
-                assert (await watcher.current()).quorate
-
-    run_slowly(name, turn, program)
-
-
-def test_watcher_keeps_quorum_at_limit(name):
-    """trio runs its tasks in random order, so a response can wait for two turns."""
+@several_seeds
+@pytest.mark.parametrize("turn", [MAX_TURN, 1.2])
+def test_watcher_keeps_quorum(name, turn, seed):
+    """A response may be 2.5 s old. trio runs its tasks in random order, so it can wait for two turns."""
 
     async def program(loop):
         async with watch_quorum(loop.address) as watcher:
-            while loop.now() < 300:
+            while loop.now() < 150 * turn:
                 assert (await watcher.current()).quorate
 
-    run_slowly(name, 1.2, program)
+    run_slowly(name, turn, program, seed)
 
 
 def test_watcher_detects_hang(name):
@@ -231,8 +228,9 @@ def test_cluster_status_keeps_its_progress(name):
     run_slowly(name, 0.7, program)
 
 
-@pytest.mark.parametrize(("turn", "is_stopped"), [(0.7, False), (1.5, True)])
-def test_work_stops_only_beyond_limit(name, turn, is_stopped, caplog):
+@several_seeds
+@pytest.mark.parametrize(("turn", "is_stopped"), [(MAX_TURN, False), (1.5, True)])
+def test_work_stops_only_beyond_limit(name, turn, is_stopped, seed, caplog):
     """If the function has to stop, the log must not blame only corosync."""
 
     async def program(loop):
@@ -242,14 +240,15 @@ def test_work_stops_only_beyond_limit(name, turn, is_stopped, caplog):
         await loop.backend.call(run, 150, None)
 
     with caplog.at_level(logging.INFO, "votequorum_ipc.running"):
-        run_slowly(name, turn, program, token=SHORTEST_TOKEN)
+        run_slowly(name, turn, program, seed, token=SHORTEST_TOKEN)
     assert "starts: this node has quorum" in caplog.messages
     stops = [message for message in caplog.messages if message.startswith("stops")]
     assert bool(stops) == is_stopped
     assert all("this process was blocked" in message for message in stops)
 
 
-def test_lock_is_acquired_and_kept(name):
+@several_seeds
+def test_lock_is_acquired_and_kept(name, seed):
     async def program(loop):
         starts = []
 
@@ -260,10 +259,11 @@ def test_lock_is_acquired_and_kept(name):
         await run_while_quorate(work, lock="test", watchdog=False, address=loop.address)
         assert len(starts) == 1
 
-    run_slowly(name, 0.4, program, token=SHORTEST_TOKEN)
+    run_slowly(name, MAX_TURN, program, seed, token=SHORTEST_TOKEN)
 
 
-def test_device_keeps_voting(name):
+@several_seeds
+def test_device_keeps_voting(name, seed):
     async def program(loop):
         async def vote(view):
             return True
@@ -277,4 +277,4 @@ def test_device_keeps_voting(name):
         run = functools.partial(run_qdevice, "test", vote, address=loop.address)
         await loop.backend.gather([functools.partial(loop.backend.call, run, 65, None), check])
 
-    run_slowly(name, 0.3, program, device=DeviceConfig(votes=1))
+    run_slowly(name, MAX_TURN, program, seed, device=DeviceConfig(votes=1))

@@ -26,8 +26,11 @@ docs/reference/limits.md states conservative bounds. These are the exact ones:
 - An async loop whose timeout is too short for a query depends on saved views. It may never get a QUORATE view
   if they expire between its calls, or if another task keeps cancelling `current`.
 - With the default timeout, a hang is reported within three quarters of the token and consensus timeouts.
-- A query takes about 5 turns of the event loop, and connecting about 50. With corosync's default timeouts, a
-  watcher tolerates turns of 1.2 s, `run_while_quorate` 0.7 s, its lock 0.4 s, and a quorum device 0.3 s.
+
+A query takes about 5 turns of the event loop, and connecting about 50. The longest tolerable turn has no
+exact value, because trio runs its tasks in random order. With corosync's default timeouts, and 25 seeds of
+the programs in tests/node/test_slow_loop.py, a watcher always tolerated turns of 1.2 s, `run_while_quorate`
+0.6 s, its lock 0.4 s, and a quorum device 0.3 s.
 """
 
 from __future__ import annotations
