@@ -1,6 +1,7 @@
 """`run_qdevice` and `run_while_quorate` call the program's function as a plain `await` would, under asyncio.
 
-`test_exception_chains.py` checks the exceptions that come out of the function.
+`test_exception_chains.py` checks the exceptions that come out of the function, and `test_random_services.py`
+stops generated functions in each turn of the event loop.
 """
 
 from __future__ import annotations
@@ -601,19 +602,6 @@ async def test_cancellation_waits_for_cleanup(call_in_library, swallows):
     assert service.is_clean
 
 
-@in_asyncio
-async def test_swallowed_timeout_is_raised(call_in_library):
-    async def function():
-        await time_out()
-        call_from_outside(timeout.reschedule, 0)
-        with contextlib.suppress(asyncio.CancelledError):
-            await wait_forever()
-
-    with pytest.raises(TimeoutError):
-        async with asyncio.timeout(None) as timeout:
-            await call_in_library(function)
-
-
 async def withdraw_cancellation(caller):
     """This is how the asyncio documentation says to suppress a cancellation."""
     call_from_outside(caller.cancel)
@@ -679,22 +667,6 @@ async def test_swallowed_stop_during_timeout(call_in_library):
 
     with pytest.raises(asyncio.CancelledError, match="stop"):
         await asyncio.create_task(call_in_library(function))
-
-
-@in_asyncio
-@pytest.mark.parametrize("make_request", [time_out, fail_in_task_group])
-async def test_stop_after_own_cancel_is_counted(call_in_library, make_request):
-    """Nested calls must not each withdraw the function's request, and so the caller's too."""
-
-    async def function():
-        await make_request()
-        call_from_outside(task.cancel)
-        await wait_forever()
-
-    task = asyncio.create_task(call_in_library(function))
-    await asyncio.wait([task])
-    assert task.cancelled()
-    assert task.cancelling() == 1
 
 
 @in_asyncio
@@ -888,20 +860,6 @@ async def test_second_cancellation_interrupts_cleanup(call):
 
 
 @in_asyncio
-@pytest.mark.parametrize("caller_first", [False, True])
-async def test_cancelling_all_tasks_spares_cleanup(call, caller_first):
-    """Shutdown handlers and `asyncio.run` cancel the library's task as well as the caller's."""
-    service = Service()
-    task = await service.start(call)
-    others = list(asyncio.all_tasks() - {asyncio.current_task(), task})
-    for each in [task, *others] if caller_first else [*others, task]:
-        each.cancel()
-    await asyncio.wait([task])
-    assert task.cancelled()
-    assert service.is_clean
-
-
-@in_asyncio
 @pytest.mark.parametrize("turns", range(8))
 @pytest.mark.parametrize("uncancels", [False, True], ids=["leaks", "uncancels"])
 async def test_cancellation_as_function_returns(threaded_pair, turns, uncancels):
@@ -945,25 +903,6 @@ async def test_cancellation_as_function_fails(threaded_pair, is_nested, before, 
 
     task = asyncio.create_task(main())
     await task
-
-
-@in_asyncio
-@pytest.mark.parametrize("turns", range(8))
-async def test_timeout_as_function_fails(threaded_pair, turns):
-    """A timeout withdraws its request when the error leaves its block."""
-
-    def expire():
-        with contextlib.suppress(RuntimeError):  # the block has exited
-            timeout.reschedule(0)
-
-    async def work():
-        call_from_outside(call_after, turns, expire)
-        await refuse()
-
-    with pytest.raises(ConnectionRefusedError):
-        async with asyncio.timeout(None) as timeout:
-            await call_as_work(threaded_pair, work)
-    await take_turns()
 
 
 @in_asyncio
@@ -1095,27 +1034,6 @@ async def test_swallowed_pending_cancellation_is_raised():
     assert task.cancelled()
 
 
-@in_asyncio
-@pytest.mark.parametrize("turns", range(5))
-async def test_cancellation_as_function_starts(threaded_pair, monkeypatch, turns):
-    running = []
-
-    async def work():
-        running.append(work)
-        try:
-            await wait_forever()
-        finally:
-            running.remove(work)
-
-    monkeypatch.setattr(
-        "votequorum_ipc._running.coroutine._report", lambda *_: call_after(turns, task.cancel)
-    )
-    task = asyncio.create_task(call_as_work(threaded_pair, work))
-    await asyncio.wait([task])
-    assert task.cancelled()
-    assert not running
-
-
 # --- anyio cancels the caller ---
 
 
@@ -1136,19 +1054,6 @@ async def test_anyio_shield_protects_cleanup(call, anyio):
         await call(function)
     assert scope.cancelled_caught
     assert finished
-
-
-@in_asyncio
-@pytest.mark.parametrize("turns", range(8))
-async def test_anyio_cancels_as_function_returns(call, anyio, turns):
-    async def function():
-        call_from_outside(call_after, turns, scope.cancel)
-
-    with anyio.CancelScope() as scope:
-        await call(function)
-        await wait_forever()
-    assert scope.cancelled_caught
-    await take_turns()
 
 
 @in_asyncio

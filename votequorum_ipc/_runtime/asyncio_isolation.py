@@ -15,6 +15,7 @@ request is external.
 | internal | propagates, or is yet to be raised | `current_task().cancel()` | the request stays |
 | external | propagates | a loss of quorum | the request stays |
 | external | was caught | a bare `except` | the request stays, and we raise the error again |
+| external | was caught by a task that the function awaits | `gather` | the request stays, and we raise one |
 
 asyncio has no hooks for this. We wrap the task's methods to see the requests, and the function's coroutine to
 see the errors.
@@ -29,7 +30,7 @@ import sys
 import weakref
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterator
 from types import FrameType
-from typing import TYPE_CHECKING, Any, Final, Self
+from typing import TYPE_CHECKING, Any, Final, NoReturn, Self
 
 from .._util.exception_groups import reraise
 from .backend_protocol import Result
@@ -83,8 +84,21 @@ async def call_isolated(function: Callable[[], Coroutine[Any, Any, Result]]) -> 
             with contextlib.suppress(ValueError):  # a pending task is destroyed in another context
                 _enclosing_calls.reset(token)
     if requests.external_error is not None and task.cancelling() > requests_before:
-        reraise(requests.external_error)
+        await _cancel_again(requests.external_error)
+    if delivered_requests(task) > requests_before:
+        # asyncio has passed the request on to a task that the function awaited, so we never saw its error.
+        await _cancel_again(asyncio.CancelledError())
     return result
+
+
+async def _cancel_again(error: BaseException) -> NoReturn:
+    """Raise the error of a request that was caught, unless its sender repeats it.
+
+    anyio repeats a request in every turn, and only recognizes its own error. Since Python 3.13, a failing
+    `TaskGroup` repeats it once, and a second error would interrupt the caller's cleanup.
+    """
+    await asyncio.sleep(0)
+    reraise(error)
 
 
 class _Requests:
@@ -105,15 +119,27 @@ class _Requests:
         """The number of internal requests since the function was last resumed."""
         self._delivered = weakref.WeakKeyDictionary[BaseException, int]()
         """The number of internal requests that each error has delivered, from the oldest to the newest."""
+        self._from_anyio = 0
+        """anyio's calls of `cancel`, minus its calls of `uncancel`."""
 
     def cancel(self, msg: Any = None) -> bool:
+        if _is_called_by_anyio():
+            self._from_anyio += 1
         if self._is_internal() and not _is_in_signal_handler():
             self._internal += 1
             self._undelivered += 1
         return self._cancel(msg)
 
     def uncancel(self) -> int:
-        if self._is_internal() and self._task.cancelling():
+        if _is_called_by_anyio():
+            # An anyio task group also withdraws the requests that a group in a child task has made of that
+            # child. This would erase somebody else's request.
+            if not self._from_anyio:
+                return self._task.cancelling()
+            self._from_anyio -= 1
+        # A scope of the function withdraws its own request, even if it sees the error of an external one.
+        has_own_request = self._internal > 0 and self.call_id in _enclosing_calls.get()
+        if (has_own_request or self._is_internal()) and self._task.cancelling():
             self.forget_latest()
         elif self._external:
             self._external -= 1
@@ -196,6 +222,15 @@ class _ObservedCoroutine(Awaitable[Result], Generator[Any, Any, Result]):
     def __getattr__(self, name: str) -> Any:
         # Debuggers follow `cr_await` and `cr_frame` to show where a task is waiting.
         return getattr(self._coroutine, name)
+
+
+def _is_called_by_anyio() -> bool:
+    """Return whether the nearest caller outside this module belongs to anyio."""
+    frame = sys._getframe(1)
+    while frame.f_globals is globals() and frame.f_back is not None:
+        frame = frame.f_back
+    module: str = frame.f_globals.get("__name__", "")
+    return module.startswith("anyio.")
 
 
 def _is_in_signal_handler() -> bool:
