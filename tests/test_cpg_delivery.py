@@ -133,19 +133,29 @@ async def test_closing_cpg_raises_if_a_message_was_lost(daemon, monkeypatch):
 
 
 UNCLOSED_SENDER = f"""
+import threading
 from votequorum_ipc.blocking import Cpg
 from votequorum_ipc.ipc import lifetime
 lifetime._READ_TIMEOUT = {DEADLINE}
 cpg = Cpg.initialize()
 cpg.join("group")
+{{step}}
 input("joined\\n")
 cpg.mcast(b"last")
 print("sent", flush=True)
 """
 
+EARLIER_STEPS = {
+    "plain": "",
+    "thread": "threading.Thread(target=threading.Event().wait, daemon=True).start()",
+    "members": "cpg.members()",
+}
 
-def test_exit_without_finalize_loses_no_message(shm_daemon):
-    command = [sys.executable, "-c", UNCLOSED_SENDER]
+
+@pytest.mark.sweep
+@pytest.mark.parametrize("step", EARLIER_STEPS.values(), ids=EARLIER_STEPS)
+def test_exit_without_finalize_loses_no_message(shm_daemon, step):
+    command = [sys.executable, "-c", UNCLOSED_SENDER.format(step=step)]
     with blocking.Cpg.initialize() as receiver:
         receiver.join("group")
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as sender:

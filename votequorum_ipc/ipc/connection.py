@@ -223,7 +223,7 @@ class Connection:
 
         Never use this for a request that does get a response, because all later responses would be matched
         with the wrong calls. If the call is cancelled, the message may or may not have been sent. Raises the
-        same errors as `request`.
+        same errors as `request`. `aclose` waits until the daemon has read the message.
 
         Args:
             message: The message.
@@ -428,17 +428,27 @@ class Connection:
         Tasks that are waiting on the connection get `BadHandle`. If the daemon has died, we remove its files
         from /dev/shm, as libqb's client does.
 
+        libqb drops unread requests when a client disconnects, so this first waits up to a second for the
+        daemon to read the messages of `send`. It doesn't wait if it is cancelled, or if a cancellation or
+        `KeyboardInterrupt` is in flight. If another exception is in flight, it logs a warning instead of
+        raising `Timeout` or `Library`.
+
         Raises:
             BadHandle: The connection belongs to another thread.
+            Timeout: The daemon has not read the last message of `send`. The connection is closed.
+            Library: The connection was lost before the daemon read that message, and no earlier call has
+                reported the loss. Only the shared-memory transport can detect this.
         """
-        await self._lifetime.aclose()
+        await self._lifetime.aclose(sys.exception)
         await checkpoint_after_close()
 
     async def __aenter__(self) -> Connection:
         return self
 
-    async def __aexit__(self, *exc_info: object) -> None:
-        await self.aclose()
+    async def __aexit__(self, exc_type: object, error: BaseException | None, traceback: object) -> None:
+        # Only the block's own exception counts. The whole block may be inside an `except` clause.
+        await self._lifetime.aclose(lambda: error)
+        await checkpoint_after_close()
 
     def __del__(self, _is_finalizing: Callable[[], bool] = sys.is_finalizing) -> None:
         # `_lifetime` is missing if __init__() failed. At interpreter exit, an atexit hook does the cleanup,
@@ -549,5 +559,5 @@ class Connection:
         return self._backend.unlocked()
 
     async def _close(self) -> None:
-        """Like `aclose`, but not a checkpoint."""
+        """Like `aclose`, but not a checkpoint, and without waiting for the last message to be read."""
         await self._lifetime.aclose()

@@ -123,6 +123,8 @@ class Exchange:
         self._unsent: collections.OrderedDict[PendingCall, None] = collections.OrderedDict()
         """The send queue. It is an ordered set, so that cancelling thousands of calls stays fast."""
         self._unanswered: collections.deque[PendingCall] = collections.deque()
+        self._responses_until_confirmed = 0
+        """How many more responses prove that the daemon has read the latest request that gets none."""
         self._pause_when_full = False
         self._check_lengths_at = 0.0
         self._event_waiters: dict[Waiter, None] = {}
@@ -174,6 +176,10 @@ class Exchange:
     def expects_response(self) -> bool:
         """Return whether a request has been sent and not answered yet."""
         return bool(self._unanswered)
+
+    def has_unconfirmed_message(self) -> bool:
+        """Return whether a request that gets no response was sent, and no later one has been answered."""
+        return self._responses_until_confirmed > 0
 
     def oldest_unanswered(self) -> PendingCall | None:
         """Return the call that the next response belongs to, if any."""
@@ -350,6 +356,7 @@ class Exchange:
                 self._unanswered.append(call)
                 self._capacity -= call.cost
             else:
+                self._responses_until_confirmed = len(self._unanswered) + 1
                 self._finish(call)
             # This comes last, so that fail() can find the call if we're interrupted.
             del self._unsent[call]
@@ -362,6 +369,7 @@ class Exchange:
         if response is not None and transport.is_idle():
             call.response = response
             call.ready = True
+            self._responses_until_confirmed = 0
             return
         self._unanswered.append(call)
         self._capacity -= call.cost
@@ -424,6 +432,8 @@ class Exchange:
         call.ready = True
         self._unanswered.popleft()
         self._capacity += call.cost
+        if self._responses_until_confirmed:
+            self._responses_until_confirmed -= 1
         self._wake(call)
         if not call.wanted and call.undo is not None:
             self._pending_undos -= 1

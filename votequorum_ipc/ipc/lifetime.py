@@ -7,15 +7,19 @@
 | the connection is garbage collected, or the program exits | CLOSED | a `ResourceWarning` |
 | the process forks | FORKED, in the child | calls raise `BadHandle`; the child releases its copies |
 
-Closing never waits for a response. It only waits if the connection was lost: a daemon that is shutting down
-closes its connections a few milliseconds before it exits, and we must know whether to remove its files.
-A connection that the program hasn't closed also waits until the daemon has read its messages.
+Closing never waits for a response. It only waits in two cases:
+
+- libqb drops the requests that it hasn't read when we disconnect. A last request that gets no response is
+  therefore given time to be read, unless the program is being cancelled or interrupted.
+- A daemon that is shutting down closes its connections a few milliseconds before it exits. If the connection
+  was lost, we must know whether to remove the daemon's files.
 """
 
 from __future__ import annotations
 
 import atexit
 import enum
+import logging
 import sys
 import threading
 import time
@@ -23,11 +27,11 @@ import warnings
 from collections.abc import Callable, Collection, Sequence
 from typing import Final
 
-from .._runtime.backend import can_time_out, current_run_lock, shielded, sleep
+from .._runtime.backend import can_time_out, current_run_lock, keep_error, shielded, sleep
 from .._runtime.backend_protocol import Backend
 from .._runtime.forking import call_in_child, delays_fork, notice_fork
 from .._runtime.readiness import Readiness
-from ..errors import BadHandle, Library
+from ..errors import BadHandle, CsError, Library, Timeout
 from . import lingering
 from .exchange import Exchange
 from .resources import Resources
@@ -39,12 +43,18 @@ _EXIT_TIMEOUT: Final = 0.03
 _EXIT_POLL_INTERVAL: Final = 0.005
 
 _READ_TIMEOUT: Final = 1.0
-"""How long a leaked connection waits for the daemon to read its last messages, in seconds."""
+"""How long a closing connection waits for the daemon to read its last messages, in seconds."""
 
 _READ_TIMEOUT_IN_LOOP: Final = 0.03
 """The limit when an async connection is garbage collected, because that wait blocks the event loop."""
 
 _FINALIZED: Final = "this handle was finalized"
+
+_log: Final = logging.getLogger("votequorum_ipc")
+
+ErrorInFlight = Callable[[], BaseException | None]
+"""Returns the exception that closing must not replace, if any. This is a function because `sys.exception` may
+only see that exception after an `await`; see `AsyncioBackend.is_error_in_flight`."""
 
 
 class State(enum.Enum):
@@ -163,23 +173,64 @@ class Lifetime:
 
     # --- closing ---
 
-    async def aclose(self) -> None:
-        """Close the connection, unless it is closed or another task is closing it."""
+    async def aclose(self, error_in_flight: ErrorInFlight | None = None) -> None:
+        """Close the connection, unless it is closed or another task is closing it.
+
+        With `error_in_flight`, first let the daemon read the last message; see `Connection.aclose`.
+        """
         notice_fork()
         if self.state is not OPEN:
             return
         self.check_open()
-        await self._backend.await_protected(self._wait_and_close)
+        await self._backend.await_protected(self._wait_and_close, error_in_flight)
 
-    async def _wait_and_close(self) -> None:
+    async def _wait_and_close(self, error_in_flight: ErrorInFlight | None) -> None:
         try:
             self.state = State.CLOSING
             self._poll()
+            if error_in_flight is not None and self._has_unread_message() and can_time_out():
+                await self._flush(error_in_flight)
             await _wait_for_exit([self])
             self.close()
         except BaseException:
             self.close()  # a signal handler may have interrupted the first attempt
             raise
+
+    async def _flush(self, error_in_flight: ErrorInFlight) -> None:
+        """Wait until the daemon has read the last message, and report if it doesn't."""
+        loss = None
+        with keep_error():
+            loss = await self._wait_for_reading(error_in_flight)
+        if loss is None:
+            return
+        if error_in_flight() is not None:
+            _log.warning("%s", loss)
+            return
+        try:
+            raise loss
+        finally:
+            await _wait_for_exit([self])
+
+    async def _wait_for_reading(self, error_in_flight: ErrorInFlight) -> CsError | None:
+        """Return the error to report if the message stays unread. A stop ends the wait without one."""
+        deadline = self._backend.current_time() + _READ_TIMEOUT
+        while self._has_unread_message() and not _is_stop(error_in_flight()):
+            if self._exchange.error is not None:
+                return Library(self._describe_loss(str(self._exchange.error)))
+            if self._backend.current_time() >= deadline:
+                return Timeout(self._describe_loss(f"the daemon did not read it within {_READ_TIMEOUT:g} s"))
+            await sleep(_EXIT_POLL_INTERVAL)
+            self._poll()
+        return None
+
+    def _has_unread_message(self) -> bool:
+        """Return whether closing could lose a message, without the program having been told."""
+        if self.state is not State.CLOSING or self._exchange.error_is_reported:
+            return False
+        return self._exchange.has_unconfirmed_message() and self._resources.transport.has_untaken_requests()
+
+    def _describe_loss(self, reason: str) -> str:
+        return f"the last message to {self._resources.setup.service!r} may be lost: {reason}"
 
     def close(self) -> None:
         """Close immediately. Waiting tasks get `BadHandle`. If interrupted, this may be called again."""
@@ -227,19 +278,24 @@ class Lifetime:
         try:
             if self.state is OPEN and not self._is_adopted:
                 may_block = at_exit or self._backend.name == "blocking"
-                self._wait_until_read(_READ_TIMEOUT if may_block else _READ_TIMEOUT_IN_LOOP)
+                self.block_until_read(_READ_TIMEOUT if may_block else _READ_TIMEOUT_IN_LOOP)
                 warnings.warn(f"unclosed {self!r}", ResourceWarning, source=self, stacklevel=1)
         finally:
             self.close()
 
-    def _wait_until_read(self, timeout: float) -> None:
-        """Wait for messages that get no response, such as cpg's. libqb drops them if we disconnect first."""
+    def block_until_read(self, timeout: float) -> None:
+        """Like `_flush`, for a leaked connection.
+
+        Any thread may call this, because it changes nothing, and doesn't touch the shared memory.
+        """
         for _ in range(round(timeout / _EXIT_POLL_INTERVAL)):
-            if self._exchange.error is not None or self._exchange.expects_response():
+            if self._exchange.error is not None or not self._exchange.has_unconfirmed_message():
                 return
             if self._resources.transport.server_has_read_requests():
                 return
             time.sleep(_EXIT_POLL_INTERVAL)
+        reason = f"the connection was never closed, and the daemon did not read it within {timeout:g} s"
+        _log.warning("%s", self._describe_loss(reason))
 
     def close_copy(self) -> None:
         """Release the file descriptors and mappings that a forked child has inherited.
@@ -258,6 +314,11 @@ class Lifetime:
 
     def _server_may_be_exiting(self) -> bool:
         return not self._waited_for_server_exit and self._is_lost() and not self._resources.server_is_dead()
+
+
+def _is_stop(error: BaseException | None) -> bool:
+    """Return whether an exception is a cancellation or Ctrl-C. With `SystemExit`, a program ends normally."""
+    return error is not None and not isinstance(error, Exception | SystemExit)
 
 
 async def wait_for_server_exit(lifetimes: Sequence[Lifetime]) -> None:
@@ -308,6 +369,7 @@ def _close_at_exit() -> None:
     other_threads = {thread.ident for thread in threading.enumerate()} - {threading.get_ident()}
     for lifetime in list(_open):
         if lifetime.is_shared_with(other_threads):
+            lifetime.block_until_read(_READ_TIMEOUT)
             continue
         try:
             lifetime.close_leaked(at_exit=True)

@@ -131,6 +131,14 @@ class ShmTransport(Transport):
             # epoll reports the disconnect. Messages that are already in the rings can still be read.
             self._bytes_to_send = 0
 
+    def has_untaken_requests(self) -> bool:
+        # Unlike the notification bytes, the ring ignores a handler that is running, and outlasts the server.
+        try:
+            self.check_lengths()
+        except MessageError:
+            return False
+        return self._request.queued() > 0
+
     def withdraw_last_request(self) -> bool:
         try:
             return self._request.unpublish()

@@ -102,9 +102,13 @@ class Transport(Protocol):
         """
         try:
             (unread,) = struct.unpack("=i", fcntl.ioctl(self.request_socket, termios.TIOCOUTQ, bytes(4)))
-        except OSError:
+        except (OSError, ValueError):  # ValueError means that another thread has closed the socket.
             return True
         return bool(unread <= _BEING_FREED)
+
+    def has_untaken_requests(self) -> bool:
+        """Return whether the server has yet to start on a request. If we can't tell, return False."""
+        return not self.server_has_read_requests()
 
     def withdraw_last_request(self) -> bool:
         """Try to keep the server from ever reading the latest request, and return whether that succeeded.
