@@ -12,6 +12,7 @@ from .exceptions import BuildError, ParseError
 from .fast_struct import Context
 from .fields import unnamed
 from .header import CS_OK, RESPONSE_HEADER, reply_error
+from .measured import Measured
 from .message import MessageStruct, read_body, read_header
 
 _RESPONSE_HEADER_SIZE: Final = c.Struct(*RESPONSE_HEADER).sizeof()
@@ -83,6 +84,7 @@ class AnyMessage(c.Construct):  # type: ignore[misc]
             and reply_error(data) not in (0, CS_OK)
         ):
             result = _failed_response(definition).parse(data)
+            result[definition.header_names.size] = Measured(size)
             result["_layout"] = candidates[0]
             return result
         raise errors[0]
@@ -90,6 +92,9 @@ class AnyMessage(c.Construct):  # type: ignore[misc]
     def _build(self, obj: Mapping[str, Any], stream: IO[bytes], context: Context, path: str) -> Any:
         definition = self._layout_for(obj, path).construct
         if "body" in obj and "body" not in definition.value_names:
+            size_name = definition.header_names.size
+            if isinstance(obj.get(size_name), Measured | None):
+                obj = {**obj, size_name: _RESPONSE_HEADER_SIZE + len(obj["body"])}
             definition = _failed_response(definition)
         return definition._build(obj, stream, context, path)
 

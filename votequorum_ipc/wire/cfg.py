@@ -5,6 +5,7 @@ import construct as c
 from .fast_struct import FastStruct
 from .fields import CharArray, RestOfMessage, padded
 from .layout import FuzzHints, ServiceMessages
+from .measured import ExplicitCount
 
 MESSAGES = ServiceMessages("cfg")
 
@@ -42,7 +43,7 @@ KILLNODE = MESSAGES.request(
     "killnode",
     2,
     *padded("nodeid" / c.Int32un),
-    "reason_length" / c.Int16un,
+    "reason_length" / ExplicitCount(c.Int16un, "reason"),
     "reason" / CharArray(REASON_LENGTH),
     c.Padding(6),
 )
@@ -60,7 +61,7 @@ GET_NODE_ADDRS_RESPONSE = MESSAGES.response(
     "get_node_addrs",
     11,
     "family" / c.Int32un,
-    "num_addrs" / c.Int32un,
+    "num_addrs" / ExplicitCount(c.Int32un, "addrs"),
     "addrs" / RestOfMessage(most=MAX_LINKS * ADDRESS_LENGTH),
 )
 """`addrs` holds `num_addrs` addresses of `ADDRESS_LENGTH` bytes each. `family` is AF_INET or AF_INET6."""

@@ -17,6 +17,7 @@ import construct as c
 from ..types import RingId
 from .copying import Copyable, is_padding
 from .exceptions import BuildError, ParseError, TruncatedError
+from .measured import NESTED_COUNTS, ExplicitCount, Measured
 
 NATIVE_BYTE_ORDER: Final = ("=", "<" if sys.byteorder == "little" else ">")
 """The `struct` prefixes that select this machine's byte order."""
@@ -67,14 +68,15 @@ def padded(field: c.Construct) -> tuple[c.Construct, c.Construct]:
 def primitive_format(field: c.Construct) -> str | None:
     """Return the `struct` format code for a field, or None if `struct` can't handle the field.
 
-    We support numbers in native byte order, and `Bytes` and `Padding` with a constant length. Subclasses of
-    these types are not supported, because they may behave differently.
+    We support numbers in native byte order, and `Bytes` and `Padding` with a constant length. A program's
+    subclasses of these types are not supported, because they may behave differently.
     """
     if field.parsed is not None:
         return None
     if type(field) is c.Renamed:
         return primitive_format(field.subcon)
-    if type(field) is c.FormatField and (field.length == 1 or field.fmtstr[0] in NATIVE_BYTE_ORDER):
+    is_number = type(field) in (c.FormatField, ExplicitCount)
+    if is_number and (field.length == 1 or field.fmtstr[0] in NATIVE_BYTE_ORDER):
         return str(field.fmtstr[1])
     if type(field) is c.Bytes and isinstance(field.length, int):
         return f"{field.length}s"
@@ -245,7 +247,7 @@ class CountedField(c.Construct):  # type: ignore[misc]
     """Base class for fields with a variable number of items.
 
     When building, all items are written regardless of the count field, so that a fuzzer can make the two
-    disagree.
+    disagree. Only a count that comes from parsing must match.
 
     Attributes:
         count_field: The name of the earlier field that holds the number of items, or None if the items extend
@@ -288,7 +290,10 @@ class CountedField(c.Construct):  # type: ignore[misc]
         return self.unpack(data, as_tuples=AS_TUPLES in context)
 
     def _build(self, obj: Any, stream: IO[bytes], context: Any, path: str) -> Any:
-        self.count_items(obj, path)
+        length = self.count_items(obj, path)
+        count = context.get(self.count_field)
+        if isinstance(count, Measured) and count != length:
+            raise BuildError(f"has {length} items, but {self.count_field} is {count}", path)
         try:
             data = self._pack(obj, path)
         except (struct.error, TypeError, ValueError) as error:
@@ -417,7 +422,27 @@ class CountOf(c.Subconstruct):  # type: ignore[misc]
             raise BuildError(f"a compiled Struct needs bytes or a list, got {type(value).__name__}", path)
         return size
 
+    def _update(self, count: Measured, context: Mapping[str, Any], path: str) -> Measured:
+        """Return the value to write for a parsed count. `path` is the path of the count."""
+        if count.is_length and context.get(self.of) is not None:
+            return Measured(self.count(context, path.rpartition(" -> ")[0]))
+        count.check(context.get(self.of), path)
+        return count
+
+    def _parse(self, stream: IO[bytes], context: Any, path: str) -> Any:
+        count = super()._parse(stream, context, path)
+        # If a message encloses this struct, it calls `Measured.record` once it has parsed the counted field.
+        message = context.get("_")
+        while message is not None and NESTED_COUNTS not in message:
+            message = message.get("_")
+        if message is not None:
+            count = Measured(count)
+            message[NESTED_COUNTS].append((count, context, self.of))
+        return count
+
     def _build(self, obj: Any, stream: IO[bytes], context: Any, path: str) -> Any:
         if obj is None:
             obj = self.count(context, path.rpartition(" -> ")[0])
+        elif isinstance(obj, Measured):
+            obj = self._update(obj, context, path)
         return self.subcon._build(obj, stream, context, path)
