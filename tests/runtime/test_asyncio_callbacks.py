@@ -906,6 +906,25 @@ async def test_cancellation_as_function_fails(threaded_pair, is_nested, before, 
 
 
 @in_asyncio
+@pytest.mark.parametrize("turns", range(8))
+async def test_timeout_as_function_fails(threaded_pair, turns):
+    """A timeout withdraws its request when the error leaves its block."""
+
+    def expire():
+        with contextlib.suppress(RuntimeError):  # the block has exited
+            timeout.reschedule(0)
+
+    async def work():
+        call_from_outside(call_after, turns, expire)
+        await refuse()
+
+    with pytest.raises(ConnectionRefusedError):
+        async with asyncio.timeout(None) as timeout:
+            await call_as_work(threaded_pair, work)
+    await take_turns()
+
+
+@in_asyncio
 async def test_cancellation_before_function_fails(threaded_pair, monkeypatch):
     """Ctrl-C cancels the running task, and the function raises before it could receive the error."""
 
