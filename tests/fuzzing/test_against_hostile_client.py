@@ -73,7 +73,7 @@ def server(build, monkeypatch):
     monkeypatch.setenv("TSAN_OPTIONS", "symbolize=0")
     monkeypatch.setattr(verdict, "_IDLE_TIMEOUT", DEADLINE)
     monkeypatch.setattr(verdict, "STOP_TIMEOUT", DEADLINE)
-    # A failed shutdown waits for all of it.
+    # A run that passes, or fails at shutdown, waits for all of it.
     monkeypatch.setattr(time_limits, "LONG_GRACE", time_limits.SHORT_GRACE)
 
     def command(bug="none", *, worker="thread", stop="0", sanitizer=ASAN):
@@ -601,9 +601,16 @@ def test_blocking_worker_is_not_flaky(server, monkeypatch, bug, worker):
         check()
 
 
+@pytest.mark.parametrize("worker", ["timer", "thread", "fork"])
+def test_pasted_case_waits_for_late_crash(server, monkeypatch, worker):
+    monkeypatch.setattr(time_limits, "LONG_GRACE", DEADLINE)
+    assert "runtime error" in report_of(["env", "BLOCKS=1", *server("undefined", worker=worker)])
+
+
 @pytest.mark.parametrize(("worker", "grace"), [("thread", 0.01), ("fork", math.inf), ("none", math.inf)])
-def test_correct_worker_passes_grace_period(server, worker, grace):
-    """The grace period ends when no worker is left."""
+def test_correct_worker_passes_grace_period(server, monkeypatch, worker, grace):
+    """The short grace period ends when no worker is left."""
+    monkeypatch.setattr(time_limits.Run, "waits_for_timers", False)
     check = ServerCheck(server(worker=worker), ADDRESS, None, DEADLINE, False, True)
     assert check.run(HOSTILE, time_limits.Run(DEADLINE, is_reported=False, grace=grace)) is None
 

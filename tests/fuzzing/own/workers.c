@@ -1,6 +1,6 @@
 /* A libqb server with a worker: workers NAME WORKER BUG STOP
  *
- * WORKER  "thread", "fork" (a child for each job) or "prefork" (one child for all jobs).
+ * WORKER  "thread", "fork" (a child for each job), "prefork" (one child for all jobs), or "timer" (the main loop, later).
  * BUG     What setexpected triggers, or "none".
  * STOP    The response to SIGTERM: "default", "example" (as in libqb's example), "abort", "leak", "spin", or an exit
  *         status.
@@ -16,6 +16,7 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <pthread.h>
+#include <qb/qbdefs.h>
 #include <qb/qbipcs.h>
 #include <qb/qbloop.h>
 #include <semaphore.h>
@@ -107,8 +108,14 @@ static void leak_directory(void) {
     mkdtemp(path);
 }
 
+static void work_in_loop(void *unused) {
+    work();
+}
+
 static void trigger(void) {
+    qb_loop_timer_handle timer;
     was_triggered = 1;
+    if (IS(worker, "timer")) qb_loop_timer_add(loop, QB_LOOP_MED, 200 * QB_TIME_NS_IN_MSEC, NULL, work_in_loop, &timer);
     if (IS(worker, "thread")) sem_post(&thread_jobs);
     if (IS(worker, "prefork")) write(child_jobs[1], "", 1);
     if (IS(worker, "fork") && fork() == 0) {

@@ -23,7 +23,7 @@ from .._programs.sanitizers import (
     valgrind_report,
 )
 from .._programs.server_failure import Failure, Stage
-from .._shrinking.time_limits import LONG_GRACE, Run
+from .._shrinking.time_limits import Run
 from ..command import STOP_TIMEOUT, Command
 
 _EXIT_TIMEOUT: Final = 1.0
@@ -75,8 +75,8 @@ class ServerInspector:
     def inspect(self) -> Failure | None:
         """Look for a failure in a server that has served the well-behaved client."""
         workers = find_workers(self._process.pid)
-        if self._run.grace == LONG_GRACE:
-            workers.append(self._process.pid)  # The earlier failure may have come from a timer.
+        if self._run.waits_for_timers:
+            workers.append(self._process.pid)
         wait_for_workers(workers, self._report, self._run.grace)
         self._run.memory.after_attack.wait([self._process.pid], _IDLE_TIMEOUT, self._needs_report)
         status = self._process.poll()
