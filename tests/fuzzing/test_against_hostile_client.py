@@ -9,6 +9,7 @@ import subprocess
 import sys
 import warnings
 from pathlib import Path
+from unittest import mock
 
 import pytest
 from hypothesis import Phase, assume, example, given, settings
@@ -23,10 +24,11 @@ from tests.fuzzing.support import CONNECT, GETINFO
 from votequorum_ipc.fuzzing import ProgramFailed, answers, attack, calling, check_server, serving
 from votequorum_ipc.fuzzing._check_server import against_hostile_client, leaks, reduction, verdict
 from votequorum_ipc.fuzzing._check_server.against_hostile_client import ServerCheck
-from votequorum_ipc.fuzzing._programs import memory, startup_retries
+from votequorum_ipc.fuzzing._programs import memory, processes, startup_retries
 from votequorum_ipc.fuzzing._programs.memory import process_memory
 from votequorum_ipc.fuzzing._programs.server_failure import Failure
 from votequorum_ipc.fuzzing._shrinking import time_limits
+from votequorum_ipc.fuzzing.attacker import Attacker
 from votequorum_ipc.strategies import cases, fuzz_settings
 from votequorum_ipc.strategies.cases import Send
 from votequorum_ipc.wire import votequorum
@@ -613,6 +615,25 @@ def test_correct_worker_passes_grace_period(server, monkeypatch, worker, grace):
     monkeypatch.setattr(time_limits.Run, "waits_for_timers", False)
     check = ServerCheck(server(worker=worker), ADDRESS, None, DEADLINE, False, True)
     assert check.run(HOSTILE, time_limits.Run(DEADLINE, is_reported=False, grace=grace)) is None
+
+
+@pytest.mark.parametrize("uses_sockets", [0, 1])
+def test_request_never_overtakes_job(server, uses_sockets):
+    """The server finishes each request in its event loop, after the response."""
+    command = ["env", f"SOCKET={uses_sockets}", *server("overtaken", worker="loop")]
+    check_server(command, ADDRESS, (CONNECT, *[TRIGGER] * 200), timeout=DEADLINE)
+
+
+@pytest.mark.parametrize(
+    ("worker", "requests", "skips_waits"), [("none", 100, True), ("none", 10, False), ("thread", 100, False)]
+)
+def test_long_attack_trusts_sleeping_server(server, monkeypatch, worker, requests, skips_waits):
+    """With several threads, we can't tell which one runs the event loop."""
+    wait = mock.Mock(wraps=Attacker._wait_until_read)
+    monkeypatch.setattr(Attacker, "_wait_until_read", lambda *arguments: wait(*arguments))
+    monkeypatch.setattr(processes, "_SLEEP_CHECKS", sys.maxsize)
+    check_server(server(worker=worker), ADDRESS, (CONNECT, *[SLOW] * requests), timeout=DEADLINE)
+    assert (wait.call_count < requests) == skips_waits
 
 
 def test_report_of_busy_server_is_complete(server, monkeypatch):

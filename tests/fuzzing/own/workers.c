@@ -1,6 +1,7 @@
 /* A libqb server with a worker: workers NAME WORKER BUG STOP
  *
- * WORKER  "thread", "fork" (a child for each job), "prefork" (one child for all jobs), or "timer" (the main loop, later).
+ * WORKER  "thread", "fork" (a child for each job), "prefork" (one child for all jobs), "timer" (the main loop, later),
+ *         or "loop" (the main loop, after the response).
  * BUG     What setexpected triggers, or "none".
  * STOP    The response to SIGTERM: "default", "example" (as in libqb's example), "abort", "leak", "spin", or an exit
  *         status.
@@ -43,7 +44,7 @@ static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static atomic_int has_counted;
 static volatile int counter, size = 8, large = 0x7fffffff;
 static char *volatile cache;
-static int was_triggered, has_served, refusals, deferrals, clients, queued, has_lost_client;
+static int was_triggered, has_served, refusals, deferrals, clients, queued, has_lost_client, pending_jobs;
 static long ready_at;
 static qb_ipcs_connection_t *attacker;
 static int has_lost_attacker;
@@ -110,11 +111,14 @@ static void leak_directory(void) {
 
 static void work_in_loop(void *unused) {
     work();
+    pending_jobs--;
 }
 
 static void trigger(void) {
     qb_loop_timer_handle timer;
     was_triggered = 1;
+    if (IS(bug, "overtaken") && pending_jobs++) abort();
+    if (IS(worker, "loop")) qb_loop_job_add(loop, QB_LOOP_MED, NULL, work_in_loop);
     if (IS(worker, "timer")) qb_loop_timer_add(loop, QB_LOOP_MED, 200 * QB_TIME_NS_IN_MSEC, NULL, work_in_loop, &timer);
     if (IS(worker, "thread")) sem_post(&thread_jobs);
     if (IS(worker, "prefork")) write(child_jobs[1], "", 1);

@@ -25,6 +25,13 @@ _POLL_INTERVAL: Final = 0.1
 _MAX_STEP: Final = 2 * _POLL_INTERVAL
 """The maximum number of seconds that a `Stopwatch` counts between two readings."""
 
+_SLEEP_CHECKS: Final = 10
+"""Together, these take about as long as a C server needs to wake up on another CPU and handle a request."""
+
+_MAX_STAT_SIZE: Final = 4096
+_THREAD_COUNT: Final = 17
+"""The position of `num_threads` among the fields that follow the command name in /proc/PID/stat."""
+
 _UNCAUGHT_EXCEPTION: Final = re.compile(
     r"Traceback \(most recent call last\):\n.*File .*, in .*(<module>|_run_module_as_main)"
 )
@@ -68,6 +75,26 @@ def process_state(pid: int) -> str | None:
 def is_busy(pid: int) -> bool:
     """Return whether a process is running, waiting for a CPU, or waiting for a disk."""
     return process_state(pid) in ("R", "D")
+
+
+def falls_asleep(pid: int) -> bool:
+    """Return whether a process has a single thread, which is asleep or goes to sleep within a moment."""
+    for _ in range(_SLEEP_CHECKS):
+        try:
+            # This runs after each request of an attack, and pathlib would double its cost.
+            fd = os.open(f"/proc/{pid}/stat", os.O_RDONLY)
+            try:
+                stat = os.read(fd, _MAX_STAT_SIZE)
+            finally:
+                os.close(fd)
+        except OSError:
+            return False
+        fields = stat.rpartition(b")")[2].split()
+        if int(fields[_THREAD_COUNT]) != 1:
+            return False
+        if fields[0] != b"R":
+            return fields[0] == b"S"
+    return False
 
 
 def environment_of(pid: int) -> dict[str, str]:
