@@ -24,7 +24,7 @@ def test_first_and_needed_steps_stay():
     assert remove_steps("abcxdefxgh", lambda steps: steps.count("x") == 2) == tuple("axx")
 
 
-def test_long_burst_needs_few_runs():
+def test_long_attack_needs_few_runs():
     fails = mock.Mock(side_effect=lambda steps: "x" in steps)
     assert remove_steps("a" * 1000 + "x", fails) == tuple("ax")
     assert fails.call_count < 30

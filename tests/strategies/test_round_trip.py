@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from hypothesis.vendor.pretty import pretty
 
 from tests.strategies.sampling import sample
-from votequorum_ipc.strategies import Lie, almost_valid, cases, fields_of, register_strategy, valid
+from votequorum_ipc.strategies import Lie, almost_valid, attacks, cases, fields_of, register_strategy, valid
 from votequorum_ipc.wire import ServiceMessages
 from votequorum_ipc.wire.fields import (
     BytesOf,
@@ -108,6 +108,15 @@ def test_decode_ignores_padding(name):
             assert layout.decode(bytes(case)) == layout.decode(bytes(case.frame))
 
     check()
+
+
+def test_attacks_support_every_type():
+    """Episodes change the values of a request without hypothesis's strategies."""
+    service = ServiceMessages("types")
+    for number, (name, body) in enumerate(BODIES.items()):
+        service.request(name.replace(" ", "_"), number, *body)
+    for steps in sample(attacks(300, services=service, damage=False), 20):
+        assert steps[0] == cases.Connect(0, service, steps[0].max_msg_size)
 
 
 @pytest.mark.parametrize(

@@ -13,6 +13,7 @@ The strategies are defined in these modules:
 - `values`: values for individual fields.
 - `messages`: valid messages, messages with one mutation, and arbitrary bytes.
 - `attacks` and `handshakes`: the behavior of a hostile client and of a hostile server.
+- `episodes`: the long attacks of a client that leaves the transport intact.
 - `calls`: sequences of library calls.
 - `rings` and `bursts`: ring buffer operations, and large batches of corrupted rings and messages.
 - `clusters`: cluster configurations and faults.
