@@ -10,6 +10,8 @@ from hypothesis import strategies as st
 
 from tests.strategies.sampling import counterexample, sample
 from votequorum_ipc.strategies import AlmostValid, Lie, almost_valid, attacks, frames, valid
+from votequorum_ipc.strategies._simplifying.attacks import simpler_attack
+from votequorum_ipc.strategies._simplifying.simplifiers import simplest
 from votequorum_ipc.strategies.attacks import raw_id
 from votequorum_ipc.strategies.cases import Send
 from votequorum_ipc.strategies.combinators import prunable_lists, sampled_late, weighted_late
@@ -156,31 +158,53 @@ def crashes(steps):
     return False
 
 
-def gets_short(number):
-    """Return whether an attack is down to five steps within 300 runs after its first failure."""
-    outcomes = []
+ATTACKS = attacks(services=["votequorum"], damage=False)
 
-    def run(steps):
-        has_crashed = crashes(steps)
-        if has_crashed or outcomes:
-            outcomes.append(has_crashed and len(steps) <= 5)
-            if outcomes[-1] or len(outcomes) == 300:
-                raise Stop
-        return has_crashed
+
+def test_long_attack_shrinks():
+    """The checks' simplifier gets any attack down to the steps that matter within 100 runs.
+
+    Halving 2,000 steps takes 11 rounds, each with about two runs for each of the two requests. Removing whole
+    quarters, kinds and connections beforehand takes fewer than 50.
+    """
+    failures = list(filter(crashes, sample(ATTACKS, 50)))
+    assert failures
+    for steps in failures:
+        assert runs_to_simplify(steps, length=3) <= 100
+
+
+def runs_to_simplify(steps, length):
+    attempts = set()
+
+    def fails(candidate):
+        attempts.add(candidate)
+        if crashes(candidate) and len(candidate) <= length:
+            raise Stop
+        return crashes(candidate)
 
     with pytest.raises(Stop):
-        counterexample(attacks(services=["votequorum"], damage=False), run, number)
-    return outcomes[-1]
+        simplest(steps, simpler_attack, fails)
+    return len(attempts)
 
 
 @pytest.mark.slow
-def test_long_attack_shrinks():
-    """hypothesis's own shrinker, which the checks fall back on, must be able to delete most requests.
+@pytest.mark.parametrize("number", range(3))
+def test_hypothesis_shrinks_long_attack(number):
+    """The checks fall back on hypothesis's shrinker. It usually gets to five steps within 200 runs."""
+    runs = itertools.count()
+    lengths = []
 
-    It can get stuck now and then, so three seeds out of six are enough.
-    """
-    successes = filter(gets_short, range(6))
-    assert len(list(itertools.islice(successes, 3))) == 3
+    def run(steps):
+        has_crashed = crashes(steps)
+        if has_crashed:
+            lengths.append(len(steps))
+        if lengths and (lengths[-1] <= 25 or next(runs) == 1000):
+            raise Stop
+        return has_crashed
+
+    with pytest.raises(Stop):
+        counterexample(ATTACKS, run, number)
+    assert lengths[-1] <= 25
 
 
 @pytest.mark.parametrize("max_size", [0, 1, 2, 7])

@@ -42,16 +42,21 @@ _LENGTHS: Final = sampled_late(
 )
 """An episode's cost, in requests. Short episodes try more combinations, and long ones reach more limits."""
 
+_CLIENTS: Final = sampled_late([[0]] * 30 + [list(range(33))] + [[1], [1], [0, 1], [0, 1, 2]] * 8)
+"""The clients that take turns in an episode."""
+
+_USUAL_LENGTH: Final = 50
+"""About the average number of steps in an episode."""
+
 _SEEDS: Final = st.binary(min_size=8, max_size=8)
 
-_KEEPS: Final = st.binary(min_size=_MAX_MOVES, max_size=_MAX_MOVES)
-"""hypothesis can't shrink a seed. It can lower these bytes, and a zero removes its move."""
+_MASKS: Final = st.binary(min_size=_MAX_MOVES, max_size=_MAX_MOVES)
+"""hypothesis can't shrink a seed. It can lower these bytes, and a zero removes its move or round."""
 
 _TYPE_SHARES: Final = [0.5, 0.7, 0.85]
 """The share of the request types that the harmless episodes of an attack use."""
 
 # Each episode chooses from these.
-_CLIENTS: Final = [[0]] * 30 + [[1], [1], [0, 1], [0, 1, 2]] * 8 + [list(range(33))]
 _SWEPT_TYPES: Final[list[tuple[type, ...]]] = [(), (int,), (str, bytes, list, tuple)]
 _PAUSES: Final = [0.003, 0.003, 0.03, 0.03, 0.12, 0.25]
 
@@ -62,12 +67,23 @@ _CLOSE_SHARE: Final = 0.25
 _READ_SHARE: Final = 0.15
 _PAUSE_SHARE: Final = 0.1
 
+_OPENED_TYPE_SHARE: Final = 0.75
+"""The share of the request types that an opening has. One request can need several others."""
+
+_ONE_SERVICE_SHARE: Final = 0.6
+"""The share of the episodes whose plausible requests all have the same service."""
+
+_SWEPT_SHARE: Final = 0.5
+"""The share of a hostile episode's requests that take part in its sweep."""
+
 _MAX_CONNECTIONS: Final = 35
 """Each connection takes up to seven of our file descriptors."""
 
 # Slow moves get fewer rounds.
 _CONNECTION_COST: Final = 12
 _REQUESTS_PER_SECOND: Final = 1000
+
+_MoveStep = Send | Close | ReadEvents | Pause
 
 
 @dataclass(frozen=True)
@@ -84,7 +100,9 @@ class Target:
 class _Episode:
     seed: bytes
     length: int
-    keeps: bytes
+    clients: Sequence[int]
+    move_mask: bytes
+    round_mask: bytes
     unusual: Sequence[Request | Send]
 
 
@@ -102,7 +120,7 @@ class _Move:
     """Something that a client of one service does in each round. The steps have yet to get a connection."""
 
     service: str
-    steps: Iterator[Send | Close | ReadEvents | Pause]
+    steps: Iterator[_MoveStep]
     cost: float = 1
 
 
@@ -113,7 +131,7 @@ def intact_attacks(
     max_steps: int,
 ) -> st.SearchStrategy[tuple[Step, ...]]:
     """Generate attacks that consist of a start, which opens connection 0, and up to `max_steps` steps."""
-    count = min(_MAX_EPISODES, 1 + max_steps // 50)
+    count = min(_MAX_EPISODES, 1 + max_steps // _USUAL_LENGTH)
     harmless = prunable_lists(_episodes(Unprinted(st.just(()))), count)
     hostile = prunable_lists(_episodes(Unprinted(prunable_lists(unusual, _MAX_UNUSUAL))), count)
     return _attacks(Unprinted(starts), Unprinted(harmless), Unprinted(hostile), Unprinted(target), max_steps)
@@ -121,7 +139,9 @@ def intact_attacks(
 
 @st.composite
 def _episodes(draw: st.DrawFn, unusual: Unprinted[st.SearchStrategy[Sequence[Request | Send]]]) -> _Episode:
-    return _Episode(draw(_SEEDS), draw(_LENGTHS), draw(_KEEPS), draw(unusual.value))
+    return _Episode(
+        draw(_SEEDS), draw(_LENGTHS), draw(_CLIENTS), draw(_MASKS), draw(_MASKS), draw(unusual.value)
+    )
 
 
 @st.composite
@@ -150,15 +170,15 @@ def _attacks(
         # The check would stop the server before the timers that these clients leave behind.
         numbers = {step.connection for step in early + late if isinstance(step, Send)}
         late += [*map(Close, sorted(numbers)), Pause(rng.choice(_PAUSES))]
-    room = max(max_steps - len(late), max_steps // 2)
-    return _with_connects(start, early[:room] + late, server)[: len(start) + max_steps]
+    max_early_steps = max(max_steps - len(late), max_steps // 2)
+    return _with_connects(start, early[:max_early_steps] + late, server)[: len(start) + max_steps]
 
 
 def _expanded(episode: _Episode, target: Target) -> Iterator[Step]:
     """Yield an episode's steps. The number of a connection determines its service."""
     rng = random.Random(episode.seed)
     names = [service.name for service in target.services]
-    clients = itertools.cycle(rng.choice(_CLIENTS))
+    clients = itertools.cycle(episode.clients)
     moves = _moves(rng, episode.unusual, target)
     opening = []
     if episode.unusual and rng.random() < _RECONNECT_SHARE:
@@ -166,18 +186,30 @@ def _expanded(episode: _Episode, target: Target) -> Iterator[Step]:
         opening = [_Move(moves[-1].service, iter([Close(0)])), *_opening(rng, target)]
     elif rng.random() < _OPENING_SHARE:
         opening = _opening(rng, target)
-    rounds = max(1, round(episode.length / sum(move.cost for move in moves)))
-    removed = [move for move, keep in zip(moves + opening, itertools.cycle(episode.keeps)) if not keep]
-    for move in itertools.chain(opening, *[rng.sample(moves, len(moves)) for _ in range(rounds)]):
-        step = next(move.steps)
-        connection = next(clients) * len(names) + names.index(move.service)
-        if move not in removed:
-            yield step if isinstance(step, Pause) or not connection else replace(step, connection=connection)
+    round_count = max(1, round(episode.length / sum(move.cost for move in moves)))
+    rounds = [opening, *[rng.sample(moves, len(moves)) for _ in range(round_count)]]
+
+    kept_moves = set(itertools.compress(moves + opening, itertools.cycle(episode.move_mask)))
+    for round_moves, keeps_round in zip(rounds, itertools.cycle(episode.round_mask)):
+        for move in round_moves:
+            # A removed move still takes its turn, so that the other steps stay the same.
+            step = next(move.steps)
+            connection = next(clients) * len(names) + names.index(move.service)
+            if keeps_round and move in kept_moves:
+                yield _on_connection(step, connection)
+
+
+def _on_connection(step: _MoveStep, connection: int) -> Step:
+    if isinstance(step, Pause) or connection == step.connection:
+        return step
+    return replace(step, connection=connection)
 
 
 def _opening(rng: random.Random, target: Target) -> list[_Move]:
     """Create many things. We go backwards, because what destroys one is usually declared later."""
-    requests = [request.similar(rng) for request in reversed(target.plausible) if rng.random() < 0.75]
+    requests = [
+        request.similar(rng) for request in reversed(target.plausible) if rng.random() < _OPENED_TYPE_SHARE
+    ]
     return [_Move(request.frame.service, iter([request.step])) for request in requests]
 
 
@@ -204,18 +236,19 @@ def _moves(rng: random.Random, unusual: Sequence[Request | Send], target: Target
 def _plausible_requests(rng: random.Random, drawn: Sequence[Request], target: Target) -> list[Request]:
     """Choose a few requests. They often have the same service as each other, and as a `drawn` one."""
     candidates = target.plausible
-    if candidates and rng.random() < 0.6:
+    if candidates and rng.random() < _ONE_SERVICE_SHARE:
         service = rng.choice(drawn or candidates).frame.service
         candidates = [request for request in candidates if request.frame.service == service]
     if not candidates:
         return []
+    # The logarithm of the count is uniform, so most episodes have few requests.
     count = round(min(1.5 * len(candidates) + 1, _MAX_MOVES) ** rng.random())
     return [request.similar(rng) for request in rng.choices(candidates, k=count)]
 
 
 def _repetitions(rng: random.Random, request: Request, sweep: _Sweep | None) -> Iterator[Send]:
     """Repeat a request. It may be part of the sweep, or one of its fields may alternate or count up."""
-    if sweep is not None and rng.random() < 0.5:
+    if sweep is not None and rng.random() < _SWEPT_SHARE:
         values_rng = random.Random(sweep.seed)
         if not sweep.types:
             return (request.malformed(values_rng).step for _ in itertools.count())
