@@ -3,6 +3,7 @@
 import math
 import signal
 import subprocess
+import warnings
 from pathlib import Path
 
 import pytest
@@ -109,11 +110,12 @@ def test_poller_that_skips_calls_is_ended(client):
 
 @pytest.mark.extended
 @pytest.mark.slow
-@pytest.mark.filterwarnings("ignore:.*although the server was healthy")
 @pytest.mark.parametrize("pause", ["5", "1000"])
 def test_persistent_client_is_terminated(client, pause):
     command = [client, "persists", pause]
-    assert check_client(command, HEALTHY, exit_codes=[0], timeout=2).returncode == -signal.SIGTERM
+    with warnings.catch_warnings(record=True) as shown:
+        assert check_client(command, HEALTHY, exit_codes=[0], timeout=2).returncode == -signal.SIGTERM
+    assert not shown
     assert check_client(command, with_fault({"votes": 7}, times=1)).returncode == -signal.SIGTERM
 
 
@@ -161,7 +163,6 @@ def test_stall_after_refusals_fails_healthy_run(client):
 
 @pytest.mark.extended
 @pytest.mark.slow
-@pytest.mark.filterwarnings("ignore:.*although the server was healthy")
 @pytest.mark.parametrize("mode", ["gives-up", "persists"])
 def test_correct_monitor_passes_scripts(client, mode):
     healthy = check_client([client, mode], HEALTHY, exit_codes=[0], timeout=2)

@@ -35,6 +35,7 @@ class Success:
     stderr: str
     sent: tuple[Frame, ...]
     used_services: set[str]
+    is_terminated: bool
 
 
 @dataclass(frozen=True)
@@ -111,7 +112,12 @@ class ClientCheck:
                     run.memory.has_healthy_run = True
                 sent = tuple(message.frame() for message in session.sent if message.layout is not None)
                 return Success(
-                    returncode, output_text(stdout), output_text(stderr), sent, session.used_services
+                    returncode,
+                    output_text(stdout),
+                    output_text(stderr),
+                    sent,
+                    session.used_services,
+                    ending.is_terminated,
                 )
             if was_tested:
                 kill_with_descendants(process, [stdout, stderr])

@@ -85,6 +85,8 @@ class HealthyRun:
     """In seconds."""
     activity_limit: float
     """The number of connections and requests after which it only repeated its calls until a disconnect."""
+    never_gives_up: bool
+    """Whether it then kept reconnecting, until we terminated it."""
 
 
 @dataclass
