@@ -323,6 +323,46 @@ async def test_restart_after_outside_expires_timeout(threaded_pair):
 
 
 @in_asyncio
+async def test_restart_after_outside_cancels_scope(threaded_pair, anyio):
+    """The scope's `uncancel` must not be matched with the request that the function has left behind."""
+
+    async def work():
+        await time_out()
+        with anyio.CancelScope() as scope:
+            call_from_outside(scope.cancel)
+            await wait_forever()
+        await lose_quorum(threaded_pair)
+
+    assert await is_restarted(threaded_pair, work)
+
+
+@in_asyncio
+async def test_restart_after_outside_cancels_group(threaded_pair, anyio):
+    async def work():
+        await time_out()
+        async with anyio.create_task_group() as group:
+            group.start_soon(wait_forever)
+            call_from_outside(group.cancel_scope.cancel)
+        await lose_quorum(threaded_pair)
+
+    assert await is_restarted(threaded_pair, work)
+
+
+@in_asyncio
+async def test_uncancel_after_own_cancel_ignores_stop(threaded_pair):
+    async def work():
+        await time_out()
+        call_from_outside(asyncio.current_task().cancel)
+        try:
+            await wait_forever()
+        except asyncio.CancelledError:
+            asyncio.current_task().uncancel()
+        await lose_quorum(threaded_pair)
+
+    assert await is_restarted(threaded_pair, work)
+
+
+@in_asyncio
 async def test_restart_while_handling_timeout(threaded_pair):
     async def request():
         call_after(1, asyncio.current_task().cancel)
@@ -667,6 +707,28 @@ async def test_swallowed_stop_during_timeout(call_in_library):
 
     with pytest.raises(asyncio.CancelledError, match="stop"):
         await asyncio.create_task(call_in_library(function))
+
+
+@in_asyncio
+async def test_timeout_after_stop_spares_it(call_in_library):
+    """The group swallows the timeout's error, so the timeout only sees that of the stop."""
+
+    async def child(timeout):
+        call_from_outside(task.cancel)
+        try:
+            await wait_forever()
+        finally:
+            timeout.reschedule(0)
+            await take_turns()
+
+    async def function():
+        with contextlib.suppress(asyncio.CancelledError):
+            async with asyncio.timeout(None) as timeout, asyncio.TaskGroup() as group:
+                group.create_task(child(timeout))
+
+    task = asyncio.create_task(call_in_library(function))
+    await asyncio.wait([task])
+    assert task.cancelled()
 
 
 @in_asyncio

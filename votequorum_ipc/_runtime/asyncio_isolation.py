@@ -115,31 +115,45 @@ class _Requests:
         """The number of other requests that we know of."""
         self._internal = 0
         """The function's calls of `cancel`, minus its calls of `uncancel`."""
+        self._internal_before_error = 0
+        """The value of `_internal` when `external_error` was delivered."""
         self._undelivered = 0
         """The number of internal requests since the function was last resumed."""
         self._delivered = weakref.WeakKeyDictionary[BaseException, int]()
         """The number of internal requests that each error has delivered, from the oldest to the newest."""
-        self._from_anyio = 0
-        """anyio's calls of `cancel`, minus its calls of `uncancel`."""
+        self._anyio_internal = 0
+        """The number of internal requests that anyio has yet to withdraw."""
+        self._anyio_external = 0
+        """Likewise for external requests, as when another task cancels one of the function's scopes."""
 
     def cancel(self, msg: Any = None) -> bool:
-        if _is_called_by_anyio():
-            self._from_anyio += 1
-        if self._is_internal() and not _is_in_signal_handler():
+        is_internal = self._is_internal() and not _is_in_signal_handler()
+        if is_internal:
             self._internal += 1
             self._undelivered += 1
+        if _is_called_by_anyio():
+            if is_internal:
+                self._anyio_internal += 1
+            else:
+                self._anyio_external += 1
         return self._cancel(msg)
 
     def uncancel(self) -> int:
-        if _is_called_by_anyio():
+        # A scope withdraws its own request, even if it sees the error of another one.
+        if not _is_called_by_anyio():
+            is_internal = self._is_internal() or self._has_request_after_error()
+        elif self._anyio_internal:
+            self._anyio_internal -= 1
+            is_internal = True
+        elif self._anyio_external:
+            self._anyio_external -= 1
+            is_internal = False
+        else:
             # An anyio task group also withdraws the requests that a group in a child task has made of that
             # child. This would erase somebody else's request.
-            if not self._from_anyio:
-                return self._task.cancelling()
-            self._from_anyio -= 1
-        # A scope of the function withdraws its own request, even if it sees the error of an external one.
-        has_own_request = self._internal > 0 and self.call_id in _enclosing_calls.get()
-        if (has_own_request or self._is_internal()) and self._task.cancelling():
+            return self._task.cancelling()
+
+        if is_internal and self._task.cancelling():
             self.forget_latest()
         elif self._external:
             self._external -= 1
@@ -162,6 +176,7 @@ class _Requests:
             external = self._task.cancelling() - self._internal
             if external > self._external:
                 self.external_error = error
+                self._internal_before_error = self._internal
             self._external = external
         self._undelivered = 0
 
@@ -186,6 +201,13 @@ class _Requests:
         if error is not None and error is self.external_error and not self._delivered_by(error):
             return False  # for example, another task has made one of the function's timeouts expire
         return self.call_id in _enclosing_calls.get()
+
+    def _has_request_after_error(self) -> bool:
+        """Return whether the caller is the function, and has made a request since `external_error` arrived.
+
+        For example, a timeout has expired during the cleanup. An older request was probably left behind.
+        """
+        return self._internal > self._internal_before_error and self.call_id in _enclosing_calls.get()
 
     def _delivered_by(self, error: BaseException | None) -> int:
         """Count the internal requests behind a cancellation, and behind those that it has interrupted."""
