@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from votequorum_ipc import wire
+from votequorum_ipc import InvalidParam, wire
 from votequorum_ipc.strategies.messages import MESSAGES
 from votequorum_ipc.strategies.values import fields_of
 from votequorum_ipc.wire import cfg, cmap, quorum, votequorum
@@ -205,6 +205,12 @@ def test_explicit_count_must_be_assigned(layout, fields, count, change):
         layout.construct.build(message)
     message[count] = 1
     assert layout.construct.build(message) == layout.encode(**fields | change | {count: 1})
+
+
+def test_encode_explains_stale_count():
+    reply = cmap.GET_RESPONSE.construct.parse(cmap.GET_RESPONSE.encode(value_len=2, type=12, value=b"ab"))
+    with pytest.raises(InvalidParam, match="value_len: can't be computed"):
+        cmap.GET_RESPONSE.encode(value_len=reply.value_len, type=reply.type, value=b"abc")
 
 
 def test_size_in_bytes_is_kept():
