@@ -92,6 +92,15 @@ async def test_later_request_does_not_hide_message(manual_server, short_timeout)
         await connection.aclose()
 
 
+async def test_abandoned_request_does_not_hide_message(manual_server, short_timeout):
+    connection = await manual_server.connect()
+    await connection.send(b"last")
+    with move_on_after(0.01):
+        await connection.request(b"unread")
+    with pytest.raises(Timeout):
+        await connection.aclose()
+
+
 # --- no false alarm ---
 
 
@@ -113,6 +122,19 @@ async def test_unread_request_does_not_wait(manual_server):
             manual_server.take_requests()
             manual_server.respond(b"response")
             connection.post(b"unread")
+
+
+@all_backends()
+@pytest.mark.parametrize("is_posted", [False, True], ids=["request", "post"])
+async def test_hang_after_message_is_no_loss(manual_server, short_timeout, is_posted):
+    async with await manual_server.connect() as connection:
+        await connection.send(b"message")
+        manual_server.take_requests()
+        if is_posted:
+            connection.post(b"unread")
+        else:
+            with move_on_after(0.01):
+                await connection.request(b"unread")
 
 
 @over_shm

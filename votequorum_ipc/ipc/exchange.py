@@ -178,7 +178,7 @@ class Exchange:
         return bool(self._unanswered)
 
     def has_unconfirmed_message(self) -> bool:
-        """Return whether a request that gets no response was sent, and no later one has been answered."""
+        """Return whether a request that gets no response was sent, and is not known to have been read."""
         return self._responses_until_confirmed > 0
 
     def oldest_unanswered(self) -> PendingCall | None:
@@ -350,6 +350,8 @@ class Exchange:
         batch = self._next_batch()
         if not batch:
             return
+        if self._responses_until_confirmed and batch[0].cost:
+            self._confirm_if_read()
         sent = self._transport.send([call.message for call in batch])
         for call in batch[:sent]:
             if call.cost:
@@ -363,6 +365,8 @@ class Exchange:
 
     def _send_immediately(self, call: PendingCall) -> None:
         transport = self._transport
+        if self._responses_until_confirmed:
+            self._confirm_if_read()
         if transport.flow_control() == FLOW_CONTROL_TRY_AGAIN or not transport.send((call.message,)):
             return
         response = transport.receive()
@@ -376,6 +380,11 @@ class Exchange:
         if response is not None:
             self._deliver(response)
         self._receive()
+
+    def _confirm_if_read(self) -> None:
+        """Call this before sending a request, which could later be mistaken for an unread message."""
+        if self._transport.server_has_read_requests():
+            self._responses_until_confirmed = 0
 
     def _reject(self, calls: list[PendingCall]) -> None:
         for call in calls:
