@@ -732,6 +732,21 @@ async def test_timeout_after_stop_spares_it(call_in_library):
 
 
 @in_asyncio
+async def test_stop_with_two_timeouts(call_in_library):
+    """One error delivers all three requests."""
+
+    async def function():
+        with contextlib.suppress(asyncio.CancelledError):
+            async with asyncio.timeout(0), asyncio.timeout(0):
+                call_from_outside(task.cancel)
+                await wait_forever()
+
+    task = asyncio.create_task(call_in_library(function))
+    await asyncio.wait([task])
+    assert task.cancelled()
+
+
+@in_asyncio
 async def test_stop_through_expired_scope_is_counted(call_in_library):
     """The scope's own error is suppressed, as when a cleanup has to wait for a thread."""
 

@@ -116,7 +116,7 @@ class _Requests:
         self._internal = 0
         """The function's calls of `cancel`, minus its calls of `uncancel`."""
         self._internal_before_error = 0
-        """The value of `_internal` when `external_error` was delivered."""
+        """How many of those requests had been delivered before `external_error`."""
         self._undelivered = 0
         """The number of internal requests since the function was last resumed."""
         self._delivered = weakref.WeakKeyDictionary[BaseException, int]()
@@ -176,7 +176,7 @@ class _Requests:
             external = self._task.cancelling() - self._internal
             if external > self._external:
                 self.external_error = error
-                self._internal_before_error = self._internal
+                self._internal_before_error = self._internal - self._undelivered
             self._external = external
         self._undelivered = 0
 
@@ -203,7 +203,7 @@ class _Requests:
         return self.call_id in _enclosing_calls.get()
 
     def _has_request_after_error(self) -> bool:
-        """Return whether the caller is the function, and has made a request since `external_error` arrived.
+        """Return whether the caller is the function, and has a request as recent as `external_error`.
 
         For example, a timeout has expired during the cleanup. An older request was probably left behind.
         """
