@@ -93,6 +93,12 @@ def test_unknown_client_is_refused_at_timeout(client, mode):
 
 @pytest.mark.extended
 @pytest.mark.slow
+def test_client_may_reconnect_once_per_timeout(client):
+    assert check_client([client, "gives-up", "3000"], LASTING_ERROR, timeout=5.9).returncode == 0
+
+
+@pytest.mark.extended
+@pytest.mark.slow
 def test_call_repeated_after_reconnects_hangs(client):
     command = long_running(client, "repeats", never_gives_up=True)
     with pytest.raises(ProgramFailed, match=r"did not exit within 2 seconds\n"):

@@ -22,9 +22,6 @@ CODES_AFTER_TERMINATION: Final = frozenset({0, 1, -signal.SIGTERM, 128 + signal.
 
 _POLL_INTERVAL: Final = 0.01
 
-_PERSISTENT_RECONNECTS: Final = 2
-"""The number of reconnects that earns a client a second timeout."""
-
 
 @dataclass(frozen=True)
 class Ending:
@@ -71,7 +68,7 @@ class RunningClient:
         """Wait for the client. If the server's patience has kept it running, end that, and wait once more."""
         ending = self.wait(timeout, never_gives_up=never_gives_up)
         session = self.server.session
-        is_reconnecting = session.reconnects.count >= _PERSISTENT_RECONNECTS
+        is_reconnecting = session.reconnects.count > 0
         # If a fault makes it skip many calls, a client needs as many polls to reach the activity limit.
         is_polling = bool(session.senders) and session.activity.is_below_limit
         if ending.returncode is None and (is_reconnecting or is_polling):
