@@ -41,6 +41,12 @@ def test_connect_to_other_service_stays():
     assert remove_steps([first, "a", second, "x"], lambda steps: "x" in steps) == (first, second, "x")
 
 
+def test_other_connection_is_removed():
+    """Each connection keeps its service, as in an attack that consists of episodes."""
+    first, second = Connect(0, "cfg"), Connect(1, "cmap")
+    assert remove_steps([first, *[second, "a"] * 20, "x"], lambda steps: "x" in steps) == (first, "x")
+
+
 def test_time_limit_ends_reduction(monkeypatch):
     monkeypatch.setattr(reduction, "REDUCTION_LIMIT", -1)
     assert remove_steps("abx", lambda steps: "x" in steps) == tuple("abx")
