@@ -15,7 +15,7 @@ from votequorum_ipc.strategies.attacks import raw_id
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster_in_thread
 from votequorum_ipc.wire import cfg, cpg, reply_error
 
-pytestmark = [pytest.mark.extended, pytest.mark.slow]
+pytestmark = [pytest.mark.thorough, pytest.mark.timeout(3600)]
 
 ATTACKS = 400
 ENOUGH = ATTACKS // 20
