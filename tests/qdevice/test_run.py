@@ -48,6 +48,7 @@ from votequorum_ipc._util.exception_groups import collapse_exception_group
 from votequorum_ipc.cluster import DeviceConfig
 from votequorum_ipc.node import services
 from votequorum_ipc.qdevice import Ballot, Lease, QuorumDevice, Timeouts, View, Vote, run_qdevice
+from votequorum_ipc.qdevice.record import open_recorder, read_record
 from votequorum_ipc.qdevice.run import CHANGED, LATE, SAID_YES
 from votequorum_ipc.qdevice.settings import Settings
 from votequorum_ipc.testing import SimulatedCluster, simulated_cluster
@@ -798,3 +799,19 @@ def test_ctrl_c_raises_no_exception_group() -> None:
 
     with pytest.raises(KeyboardInterrupt):
         trio.run(main)
+
+
+# --- the state file ---
+
+
+async def test_state_file_is_taken_over(autojump_clock, pair, running, tmp_path, monkeypatch):
+    """After a restart, the predecessor can hold the file for a while. `health` needs it afterwards."""
+    monkeypatch.setenv("RUNTIME_DIRECTORY", str(tmp_path))
+    address = pair.address(1)
+    with open_recorder(tmp_path, "device", address):
+        await running.start(pair, yes)
+        await running.until(True)
+        assert read_record(tmp_path, "device", address) is None
+    running.ballots.clear()
+    ballot = await running.until(True)
+    assert read_record(tmp_path, "device", address) == ballot

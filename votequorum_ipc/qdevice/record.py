@@ -132,22 +132,28 @@ def open_recorder(directory: Path, name: str, address: str | None) -> Iterator[C
 
 @contextlib.contextmanager
 def recording(name: str, address: Address) -> Iterator[Callable[[Ballot], None] | None]:
-    """Call `open_recorder` with the default state directory.
+    """Like `open_recorder`, for the default state directory. Yield None if there is none.
 
-    Yield None if that fails, for example because the file is already locked. Finding it locked is normal
-    under `qdevice run`, because that command opens its own recorder before it calls `run_qdevice`.
+    Each ballot tries to open the file, until one succeeds, because a predecessor that is still stopping may
+    hold the lock. Under `qdevice run`, the file stays locked, because that command has its own recorder.
     """
     directory = runtime_directory()
     if directory is None or isinstance(address, socket.socket):
         yield None
         return
-    if address is not None:
-        address = os.fspath(address)
+    path = None if address is None else os.fspath(address)
+    write: Callable[[Ballot], None] | None = None
+
+    def record(ballot: Ballot) -> None:
+        nonlocal write
+        if write is None:
+            try:
+                write = stack.enter_context(open_recorder(directory, name, path))
+            except (OSError, Busy):
+                return
+        write(ballot)
+
     with contextlib.ExitStack() as stack:
-        try:
-            record = stack.enter_context(open_recorder(directory, name, address))
-        except (OSError, Busy):
-            record = None
         yield record
 
 
