@@ -58,6 +58,18 @@ def test_named_site_in_seven_nodes(members: tuple[int, ...], exit_code: int) -> 
     assert check(ClusterConfig.of(7), properties=[prop], bounds=Bounds(faults=1)).exit_code == exit_code
 
 
+def test_property_sees_rules_in_effect():
+    """`two_node` implies `wait_for_all`."""
+    seen = set()
+
+    def look(situation):
+        rules = situation.rules
+        seen.add((rules.two_node, rules.wait_for_all, rules.auto_tie_breaker, rules.device_votes))
+
+    check(ClusterConfig.of(2, two_node=True), properties=[Property("rules", "", look)])
+    assert seen == {(True, True, False, 0)}
+
+
 def test_properties_may_share_a_name() -> None:
     report = check(ClusterConfig.of(3), properties=[are_down(1), are_down(9)])
     assert [verdict.answer for verdict in report.verdicts_on("down")] == ["happens", "cannot happen"]
