@@ -74,6 +74,18 @@ def test_report_in_long_output(offset):
     assert report.text == f"{ASAN}\\x1b[2J\nSUMMARY: overflow"
 
 
+@pytest.mark.parametrize("depth", [15, 50])
+def test_long_path_hides_no_detail(depth):
+    """Build systems pass absolute paths, which move the line number and the error to the line's middle."""
+    line = f"{'/src' * depth}/a.c:58:26: runtime error: signed integer overflow: 2147483647 + 1 cannot be"
+    line += " represented in type 'int'"
+    assert report_in(line).text == line
+
+
+def test_huge_report_line_is_shortened():
+    assert len(report_in(UBSAN.strip() + "x" * 100_000).text) < 2000
+
+
 USE_AFTER_FREE = r"""
 #include <stdio.h>
 #include <stdlib.h>

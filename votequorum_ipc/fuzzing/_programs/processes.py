@@ -113,7 +113,7 @@ def describe_process(pid: int) -> str:
     except OSError:
         return f"process {pid}"
     command = command.replace("\0", " ").strip()
-    return f"process {pid} ({_shorten(printable(command))})"
+    return f"process {pid} ({_shorten(printable(command), _MAX_LINE_LENGTH)})"
 
 
 def wait_for_exit(process: subprocess.Popen[bytes], timeout: float) -> int | None:
@@ -167,7 +167,7 @@ def output_excerpt(output: IO[bytes], start: int = 0, end: int | None = None) ->
     data += os.pread(output.fileno(), end - tail_start, tail_start)
 
     text = data.decode(errors="replace").partition(_SHADOW_DUMP)[0]
-    lines = printable_lines(text)
+    lines = printable_lines(text, _MAX_LINE_LENGTH)
     if len(lines) > _HEAD_LINES + _TAIL_LINES + 1:
         lines = [*lines[:_HEAD_LINES], "[...]", *lines[-_TAIL_LINES:]]
     return "\n".join(lines)
@@ -179,13 +179,13 @@ def output_text(output: IO[bytes]) -> str:
     return output.read().decode(errors="replace")
 
 
-def printable_lines(text: str) -> list[str]:
+def printable_lines(text: str, max_length: int) -> list[str]:
     """Return the lines that aren't blank, shortened and with control characters escaped."""
-    return [_shorten(printable(line.expandtabs())) for line in text.splitlines() if line.strip()]
+    return [_shorten(printable(line.expandtabs()), max_length) for line in text.splitlines() if line.strip()]
 
 
-def _shorten(line: str) -> str:
-    if len(line) <= _MAX_LINE_LENGTH:
+def _shorten(line: str, max_length: int) -> str:
+    if len(line) <= max_length:
         return line
-    half = _MAX_LINE_LENGTH // 2
+    half = max_length // 2
     return f"{line[:half]}[...]{line[-half:]}"
