@@ -60,7 +60,7 @@ def test_2nodelms_needs_the_tie_breaker(victim, survivor, quorate, start_cluster
         cluster.wait_for([(survivor,)], quorate)
 
 
-@pytest.mark.parametrize("algorithm", ["ffsplit", "lms"])
+@pytest.mark.parametrize("algorithm", ["ffsplit", pytest.param("lms", marks=pytest.mark.thorough)])
 @pytest.mark.parametrize(("wait_for_all", "quorate"), [(0, {2}), (1, set())])
 def test_late_vote(algorithm, wait_for_all, quorate, start_cluster: StartCluster) -> None:
     real = start_cluster(configuration(algorithm, 2, wait_for_all, timeout=LONG_TIMEOUT, sync_timeout=1000))

@@ -530,7 +530,11 @@ def test_warns_if_new_file_might_not_start(new, warning, status, tmp_path):
     ("options", "warning"),
     [
         ((TRACKING,), "warning: corosync will keep expecting 4 votes instead of 3"),
-        (("allow_downscale: 1",), "warning: corosync will keep expecting 4 votes instead of 3"),
+        pytest.param(
+            ("allow_downscale: 1",),
+            "warning: corosync will keep expecting 4 votes instead of 3",
+            marks=pytest.mark.thorough,
+        ),
         (CUSTOM, "with a Lease, first stop the device"),
     ],
 )

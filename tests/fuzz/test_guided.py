@@ -54,6 +54,7 @@ def run_guided(tmp_path):
     return run_guided
 
 
+@pytest.mark.thorough
 def test_seed_and_case_limit_apply(run_guided):
     """For libFuzzer, the seed 0 means a random one."""
     runs = [run_guided("print(case)", "--seed", "0", "--cases", "20", "--corpus", name) for name in "ab"]

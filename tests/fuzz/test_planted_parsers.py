@@ -19,7 +19,7 @@ def test_failure_is_due_to_the_bug() -> None:
     assert planted.passes(parsers.load_recipe("quorum", planted.NO_BUG), "parser", case)
 
 
-@pytest.mark.extended
+@pytest.mark.thorough
 def test_padding_test_finds_stripped_nuls() -> None:
     case = run_recipe("votequorum", "stripped-nuls").first_failure
     assert isinstance(case, parsers.Case)

@@ -686,8 +686,7 @@ def test_leak_or_hang_is_reduced(server, monkeypatch, bug):
     assert reduced(monkeypatch, command, (*HOSTILE, TRIGGER), check_leaks=True, timeout=0.5) == HOSTILE
 
 
-@pytest.mark.extended
-@pytest.mark.slow
+@pytest.mark.thorough
 def test_slow_request_is_not_a_hang(server):
     """With the short timeout, the slow request is enough."""
     check = ServerCheck(server("hang"), ADDRESS, None, DEADLINE, False, True)

@@ -70,7 +70,7 @@ def test_scripts_have_outages(recorded, trigger):
     assert not missing_kinds(scripts, {"outage": has_outage}, limit=2000)
 
 
-@pytest.mark.extended
+@pytest.mark.thorough
 def test_large_clusters_have_no_outages():
     """`corosync-quorumtool -m` would need more than the check's timeout to follow them."""
     scripts = sample(server_scripts("shm", messages=[RESPONSE], damage=False), 600)

@@ -490,8 +490,7 @@ def record_lease_holders(directory, fault):
     return terms
 
 
-@pytest.mark.slow
-@pytest.mark.extended
+@pytest.mark.thorough
 def test_lease_directory_replays(tmp_path_factory):
     """This also tests the `settle_time` that the reference recommends."""
     fault = Happening("pause", (1,))

@@ -101,7 +101,7 @@ If that history stops finding the defect, the test tries the following ones. To 
 """
 
 
-@pytest.mark.extended
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", DEFECTS)
 def test_simulation_detects_injected_bug(name: str) -> None:
     first = FIRST_SEED + FOUND_AT[name]

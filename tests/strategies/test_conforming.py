@@ -86,7 +86,7 @@ def shape(frame):
     return *codes, *[not fields[name] for name in fields if name in lists]
 
 
-@pytest.mark.extended
+@pytest.mark.thorough
 def test_recorded_shapes_are_generated():
     examples = {(frame.service, frame.message, shape(frame)) for frame in recorded()}
     for service, message, real in sorted(examples, key=str):

@@ -76,14 +76,20 @@ MUTATIONS = {
 """The messages, the kind of mutation, a further condition, and the size of the smallest counterexample."""
 
 
-@pytest.mark.parametrize("name", MUTATIONS)
+def with_marks(names):
+    """Shrinking is slow, so CI only runs two mutations."""
+    in_ci = ("item", "small count")
+    return [pytest.param(name, marks=() if name in in_ci else pytest.mark.thorough) for name in names]
+
+
+@pytest.mark.parametrize("name", with_marks(MUTATIONS))
 def test_mutation_shrinks(name):
     selection, lie, condition, smallest = MUTATIONS[name]
     cases = almost_valid(valid(**selection))
     assert usual_size(cases, lambda case: case.lie is lie and condition(case)) <= smallest + 1
 
 
-@pytest.mark.parametrize("name", ["item", "cut second list", "small count"])
+@pytest.mark.parametrize("name", with_marks(["item", "cut second list", "small count"]))
 def test_conforming_mutation_shrinks(name):
     selection, lie, condition, smallest = MUTATIONS[name]
     cases = almost_valid(valid(**selection, conforming=True))
