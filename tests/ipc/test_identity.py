@@ -266,12 +266,27 @@ def test_server_of_unknown_user_is_rejected_without_procfs(
     """Without /proc, the overflow uid might stand for any unmapped user."""
 
     def missing(path: str) -> str:
-        raise FileNotFoundError(path)
+        raise FileNotFoundError(errno.ENOENT, "No such file or directory", path)
 
     monkeypatch.setattr(identity, "proc_text", missing)
     monkeypatch.setattr(os, "geteuid", lambda: NOBODY)
     assert identity.is_unmapped(NOBODY)
     with pytest.raises(Security, match="an unknown user"):
+        check_server(Credentials(7, NOBODY, NOBODY), WHERE, None, is_default_address=True)
+
+
+@pytest.mark.parametrize("interrupted_path", ["/proc/sys/kernel/overflowuid", "/proc/self/uid_map"])
+def test_alarm_is_not_taken_for_missing_procfs(monkeypatch, interrupted_path):
+    """A signal handler may raise `TimeoutError`, which is an `OSError`."""
+
+    def read(path):
+        if path == interrupted_path:
+            raise TimeoutError
+        return f"{NOBODY}\n"
+
+    monkeypatch.setattr(identity, "proc_text", read)
+    monkeypatch.setattr(os, "geteuid", lambda: NOBODY)
+    with pytest.raises(TimeoutError):
         check_server(Credentials(7, NOBODY, NOBODY), WHERE, None, is_default_address=True)
 
 

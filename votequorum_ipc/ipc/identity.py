@@ -27,7 +27,7 @@ from collections.abc import Collection
 from typing import Final
 
 from .._runtime.forking import delays_fork
-from ..errors import Security
+from ..errors import Security, is_system_error
 from ..ring.sockets import Credentials
 
 _DEFAULT_OVERFLOW_UID: Final = 65534
@@ -131,14 +131,20 @@ def _user_name_suffix(uid: int) -> str:
 def _overflow_uid() -> int:
     try:
         return int(proc_text("/proc/sys/kernel/overflowuid"))
-    except (OSError, ValueError):
+    except OSError as error:
+        if not is_system_error(error):
+            raise
+        return _DEFAULT_OVERFLOW_UID
+    except ValueError:
         return _DEFAULT_OVERFLOW_UID
 
 
 def _maps_all_users() -> bool:
     try:
         return proc_text("/proc/self/uid_map").split() == _IDENTITY_UID_MAP
-    except OSError:
+    except OSError as error:
+        if not is_system_error(error):
+            raise
         return False
 
 
