@@ -71,3 +71,11 @@ def test_known_function_is_stopped(api, body):
     rng = random.Random(0)
     for stop in Stop:
         check_in_each_turn(rng, Scenario(api, body, cleanup_seconds=3), [stop])
+
+
+@each_api
+def test_stop_during_timeout_of_anyio_group(api):
+    """anyio replaces the timeout's error with the stop's, and doesn't chain them."""
+    group = step("anyio_group", step("cleanup", WAIT, WAIT), WAIT)
+    scenario = Scenario(api, step("handle_error", step("timeout", group)), catches_stop=True)
+    check_in_each_turn(random.Random(0), scenario, [Stop.CANCEL])

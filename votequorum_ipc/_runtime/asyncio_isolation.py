@@ -121,6 +121,8 @@ class _Requests:
         """The number of internal requests since the function was last resumed."""
         self._delivered = weakref.WeakKeyDictionary[BaseException, int]()
         """The number of internal requests that each error has delivered, from the oldest to the newest."""
+        self._timeouts_internal = 0
+        """The number of internal requests that `asyncio.timeout` has yet to withdraw."""
         self._anyio_internal = 0
         """The number of internal requests that anyio has yet to withdraw."""
         self._anyio_external = 0
@@ -131,7 +133,10 @@ class _Requests:
         if is_internal:
             self._internal += 1
             self._undelivered += 1
-        if _is_called_by_anyio():
+        caller = _calling_module()
+        if caller == "asyncio.timeouts" and is_internal:
+            self._timeouts_internal += 1
+        elif caller.startswith("anyio."):
             if is_internal:
                 self._anyio_internal += 1
             else:
@@ -140,7 +145,11 @@ class _Requests:
 
     def uncancel(self) -> int:
         # A scope withdraws its own request, even if it sees the error of another one.
-        if not _is_called_by_anyio():
+        caller = _calling_module()
+        if caller == "asyncio.timeouts" and self._timeouts_internal:
+            self._timeouts_internal -= 1
+            is_internal = True
+        elif not caller.startswith("anyio."):
             is_internal = self._is_internal() or self._has_request_after_error()
         elif self._anyio_internal:
             self._anyio_internal -= 1
@@ -246,13 +255,13 @@ class _ObservedCoroutine(Awaitable[Result], Generator[Any, Any, Result]):
         return getattr(self._coroutine, name)
 
 
-def _is_called_by_anyio() -> bool:
-    """Return whether the nearest caller outside this module belongs to anyio."""
+def _calling_module() -> str:
+    """Return the module name of the nearest caller outside this module."""
     frame = sys._getframe(1)
     while frame.f_globals is globals() and frame.f_back is not None:
         frame = frame.f_back
     module: str = frame.f_globals.get("__name__", "")
-    return module.startswith("anyio.")
+    return module
 
 
 def _is_in_signal_handler() -> bool:
