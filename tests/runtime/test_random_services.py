@@ -73,9 +73,21 @@ def test_known_function_is_stopped(api, body):
         check_in_each_turn(rng, Scenario(api, body, cleanup_seconds=3), [stop])
 
 
+SLOW_ANYIO_GROUP = step("anyio_group", step("cleanup", WAIT, WAIT), WAIT)
+FAILING_GROUP = step("task_group_with_body", FAIL, WAIT)
+
+SCOPES = {
+    # anyio replaces the scope's error with the stop's, and doesn't chain them.
+    "timeout_of_anyio_group": step("timeout", SLOW_ANYIO_GROUP),
+    "group_of_anyio_group": step("task_group_with_body", FAIL, SLOW_ANYIO_GROUP),
+    # Both groups fail in the same turn, so one error delivers two requests.
+    "nested_groups": step("task_group_with_body", FAIL, step("cleanup", FAILING_GROUP, WAIT)),
+}
+
+
 @each_api
-def test_stop_during_timeout_of_anyio_group(api):
-    """anyio replaces the timeout's error with the stop's, and doesn't chain them."""
-    group = step("anyio_group", step("cleanup", WAIT, WAIT), WAIT)
-    scenario = Scenario(api, step("handle_error", step("timeout", group)), catches_stop=True)
+@pytest.mark.parametrize("scope", SCOPES.values(), ids=SCOPES)
+def test_stop_during_cancelled_scope(api, scope):
+    """The scope exits with the stop's error, but the request that it withdraws is its own."""
+    scenario = Scenario(api, step("handle_error", scope), catches_stop=True)
     check_in_each_turn(random.Random(0), scenario, [Stop.CANCEL])

@@ -121,8 +121,8 @@ class _Requests:
         """The number of internal requests since the function was last resumed."""
         self._delivered = weakref.WeakKeyDictionary[BaseException, int]()
         """The number of internal requests that each error has delivered, from the oldest to the newest."""
-        self._timeouts_internal = 0
-        """The number of internal requests that `asyncio.timeout` has yet to withdraw."""
+        self._internal_scopes = weakref.WeakSet[object]()
+        """The timeouts and task groups of asyncio that have yet to withdraw an internal request."""
         self._anyio_internal = 0
         """The number of internal requests that anyio has yet to withdraw."""
         self._anyio_external = 0
@@ -133,10 +133,11 @@ class _Requests:
         if is_internal:
             self._internal += 1
             self._undelivered += 1
-        caller = _calling_module()
-        if caller == "asyncio.timeouts" and is_internal:
-            self._timeouts_internal += 1
-        elif caller.startswith("anyio."):
+        caller = _calling_frame()
+        scope = _asyncio_scope(caller)
+        if scope is not None and is_internal:
+            self._internal_scopes.add(scope)
+        elif _is_in_anyio(caller):
             if is_internal:
                 self._anyio_internal += 1
             else:
@@ -145,11 +146,12 @@ class _Requests:
 
     def uncancel(self) -> int:
         # A scope withdraws its own request, even if it sees the error of another one.
-        caller = _calling_module()
-        if caller == "asyncio.timeouts" and self._timeouts_internal:
-            self._timeouts_internal -= 1
+        caller = _calling_frame()
+        scope = _asyncio_scope(caller)
+        if scope in self._internal_scopes:
+            self._internal_scopes.remove(scope)
             is_internal = True
-        elif not caller.startswith("anyio."):
+        elif not _is_in_anyio(caller):
             is_internal = self._is_internal() or self._has_request_after_error()
         elif self._anyio_internal:
             self._anyio_internal -= 1
@@ -255,13 +257,24 @@ class _ObservedCoroutine(Awaitable[Result], Generator[Any, Any, Result]):
         return getattr(self._coroutine, name)
 
 
-def _calling_module() -> str:
-    """Return the module name of the nearest caller outside this module."""
+def _calling_frame() -> FrameType:
+    """Return the nearest caller outside this module."""
     frame = sys._getframe(1)
     while frame.f_globals is globals() and frame.f_back is not None:
         frame = frame.f_back
+    return frame
+
+
+def _asyncio_scope(frame: FrameType) -> object | None:
+    """Return the `asyncio.Timeout` or `asyncio.TaskGroup` whose method is running in a frame, if any."""
+    if frame.f_globals.get("__name__") in ("asyncio.timeouts", "asyncio.taskgroups"):
+        return frame.f_locals.get("self")
+    return None
+
+
+def _is_in_anyio(frame: FrameType) -> bool:
     module: str = frame.f_globals.get("__name__", "")
-    return module
+    return module.startswith("anyio.")
 
 
 def _is_in_signal_handler() -> bool:
