@@ -819,6 +819,23 @@ async def test_shielded_error_is_not_logged():
 
 
 @in_asyncio
+async def test_unhashable_group_fails(call_in_library):
+    class Group(asyncio.TaskGroup):
+        __hash__ = None  # as in a dataclass
+
+    async def fail():
+        async with Group() as group:
+            group.create_task(refuse())
+            await take_turns()
+
+    async def function():
+        with pytest.raises(ExceptionGroup):
+            await fail()
+
+    await call_in_library(function)
+
+
+@in_asyncio
 async def test_swallowed_stop_in_failing_group(call_in_library):
     """Since Python 3.13, the group repeats the request with `uncancel` and `cancel`."""
 

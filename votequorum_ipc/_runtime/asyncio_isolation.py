@@ -121,8 +121,9 @@ class _Requests:
         """The number of internal requests since the function was last resumed."""
         self._delivered = weakref.WeakKeyDictionary[BaseException, int]()
         """The number of internal requests that each error has delivered, from the oldest to the newest."""
-        self._internal_scopes = weakref.WeakSet[object]()
-        """The timeouts and task groups of asyncio that have yet to withdraw an internal request."""
+        self._internal_scopes = weakref.WeakValueDictionary[int, object]()
+        """The timeouts and task groups of asyncio that have yet to withdraw an internal request. The keys
+        are ids, because a subclass may be unhashable."""
         self._anyio_internal = 0
         """The number of internal requests that anyio has yet to withdraw."""
         self._anyio_external = 0
@@ -136,7 +137,7 @@ class _Requests:
         caller = _calling_frame()
         scope = _asyncio_scope(caller)
         if scope is not None and is_internal:
-            self._internal_scopes.add(scope)
+            self._internal_scopes[id(scope)] = scope
         elif _is_in_anyio(caller):
             if is_internal:
                 self._anyio_internal += 1
@@ -148,8 +149,8 @@ class _Requests:
         # A scope withdraws its own request, even if it sees the error of another one.
         caller = _calling_frame()
         scope = _asyncio_scope(caller)
-        if scope in self._internal_scopes:
-            self._internal_scopes.remove(scope)
+        if id(scope) in self._internal_scopes:
+            del self._internal_scopes[id(scope)]
             is_internal = True
         elif not _is_in_anyio(caller):
             is_internal = self._is_internal() or self._has_request_after_error()
