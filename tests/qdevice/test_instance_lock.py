@@ -75,6 +75,16 @@ async def test_other_user_cannot_block(autojump_clock, monkeypatch):
                 await device.cast(True)
 
 
+async def test_lock_is_taken_once_free(autojump_clock):
+    async with simulated_cluster(2, device=DeviceConfig()) as cluster:
+        with socket.socket(socket.AF_UNIX) as other:
+            other.bind(InstanceLock("disk", cluster.address(1))._socket_name())
+            async with QuorumDevice("disk", address=cluster.address(1)) as device:
+                other.close()
+                await device.cast(True)
+                await assert_refused(cluster.address(1))
+
+
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_forked_child_does_not_keep_lock(unused_address):
     with contextlib.closing(InstanceLock("disk", unused_address)) as lock:

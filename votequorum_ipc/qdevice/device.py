@@ -189,6 +189,7 @@ class QuorumDevice:
         self._votequorum: Votequorum
         self._settings: Settings
         self._gate: TokenGate
+        self._instance_lock: InstanceLock
         self._round: Round
 
     @property
@@ -304,6 +305,7 @@ class QuorumDevice:
             voting_round = self._round
         else:
             voting_round = Round(view.ring_id, min(self._deadline_of(view), steady_time() + MAX_VOTE_AGE))
+        self._instance_lock.acquire_if_missing()
         was_holding_back = self._is_holding_back
         try:
             await self._poll(vote, voting_round)
@@ -387,8 +389,9 @@ class QuorumDevice:
         stack.push_async_callback(probe.aclose)
         self._gate = TokenGate(probe, votequorum, self._schedule)
 
-        lock = stack.enter_context(contextlib.closing(InstanceLock(self._name, self._address)))
-        earlier_flags = (await lock.acquire(votequorum, deadline)).flags
+        self._instance_lock = InstanceLock(self._name, self._address)
+        stack.callback(self._instance_lock.close)
+        earlier_flags = (await self._instance_lock.acquire(votequorum, deadline)).flags
         if InfoFlags.QDEVICE_REGISTERED in earlier_flags:
             # This must come first, or the cleanup would unregister corosync-qdevice's device.
             await retry(self._check_no_corosync_qdevice, deadline=deadline)

@@ -41,6 +41,8 @@ class InstanceLock:
         self._name = name
         self._address = address
         self._socket: socket.socket | None = None
+        self._is_missing = False
+        """Whether we run without the lock, because its holder didn't count."""
 
     async def acquire(self, votequorum: Votequorum, deadline: float) -> NodeInfo:
         """Take the lock if possible, and return the result of a `getinfo` that followed the attempt.
@@ -59,8 +61,14 @@ class InstanceLock:
             if current_time() >= give_up_at:
                 if self._is_holder_trusted():
                     raise already_running(self._name)
+                self._is_missing = True
                 return info
             await sleep(_RETRY_INTERVAL)
+
+    def acquire_if_missing(self) -> None:
+        """Try again if `acquire` has given up. Otherwise, the next copy would get the lock and run too."""
+        if self._is_missing:
+            self._is_missing = self._is_taken_by_other()
 
     @delays_fork
     def close(self) -> None:
