@@ -10,9 +10,9 @@ from pathlib import Path
 _MAIN = """\
 import sys
 
-if sys.version_info < (3, 11):
+if sys.version_info < (3, 13):
     here = ".".join(map(str, sys.version_info[:2]))
-    sys.exit("votequorum-ipc needs Python 3.11 or newer, not %s: try python3.11 %s" % (here, sys.argv[0]))
+    sys.exit("votequorum-ipc needs Python 3.13 or newer, not %s: try python3.15 %s" % (here, sys.argv[0]))
 
 from votequorum_ipc.cli import main
 

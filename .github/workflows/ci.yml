@@ -13,7 +13,8 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: actions/setup-python@v6 # It reads .python-version.
       # Otherwise, Ubuntu denies user namespaces to the tests that run without root.
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       # As root, this installs corosync and the other packages.
-      - run: sudo .ci/run
+      - run: sudo PYTHON="$(command -v python)" .ci/run

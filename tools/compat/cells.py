@@ -176,7 +176,7 @@ class Cell:
     """Whether the suite is still in development. If so, we accept an expired package index."""
     user: User = User.ROOT
     conda_python: str = ""
-    """The version of Python to install from conda-forge; empty for the system's Python."""
+    """The version of Python to install from conda-forge; empty for the Python that runs `make compat`."""
 
     @property
     def emulated(self) -> bool:
@@ -184,7 +184,13 @@ class Cell:
 
 
 CELLS = (
-    Cell("debian-12", "Debian 12", Mode.CLONE, ALL_TESTS),
+    Cell(
+        "debian-12",
+        "Debian 12",
+        Mode.CLONE,
+        ALL_TESTS,
+        note="Debian 12 ships Python 3.11, which is too old, so its rows use a newer Python.",
+    ),
     Cell("user", "Debian 12", Mode.CLONE, ALL_TESTS, user=User.ORDINARY),
     Cell(
         "confined",
@@ -202,16 +208,14 @@ CELLS = (
         user=User.NEWCOMER,
         note="There is no corosync and no compiler, so the tests that need them are skipped.",
     ),
-    Cell("conda-3.12", "Debian 12, conda-forge Python", Mode.CLONE, ALL_TESTS, conda_python="3.12"),
     Cell(
-        "conda-3.14",
+        "conda-3.15",
         "Debian 12, conda-forge Python",
         Mode.CLONE,
         ALL_TESTS,
         user=User.ORDINARY,
-        conda_python="3.14",
+        conda_python="3.15",
     ),
-    Cell("conda-3.15", "Debian 12, conda-forge Python", Mode.CLONE, ALL_TESTS, conda_python="3.15"),
     Cell(
         "debian-11",
         "Debian 11",
@@ -237,19 +241,19 @@ CELLS = (
     ),
     Cell(
         "arm64",
-        "Debian 12, arm64",
+        "Debian 13, arm64",
         Mode.INSIDE,
         ARCHITECTURE_TESTS,
-        "bookworm",
+        "trixie",
         "arm64",
         "qemu-aarch64",
     ),
     Cell(
         "s390x",
-        "Debian 12, s390x",
+        "Debian 13, s390x",
         Mode.INSIDE,
         VM_TESTS,
-        "bookworm",
+        "trixie",
         "s390x",
         "qemu-s390x",
         "linux-image-s390x",
@@ -257,10 +261,10 @@ CELLS = (
     ),
     Cell(
         "ppc64le",
-        "Debian 12, ppc64le",
+        "Debian 13, ppc64le",
         Mode.INSIDE,
         PAGE_SIZE_TESTS,
-        "bookworm",
+        "trixie",
         "ppc64el",
         "qemu-ppc64le",
         "linux-image-powerpc64le",
@@ -268,10 +272,10 @@ CELLS = (
     ),
     Cell(
         "i386",
-        "Debian 12, i386 (unsupported)",
+        "Debian 13, i386 (unsupported)",
         Mode.REFUSAL,
         PLATFORM_TESTS,
-        "bookworm",
+        "trixie",
         "i386",
         note="32-bit processes are unsupported. The tests check that the library raises a clear error.",
     ),

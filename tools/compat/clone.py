@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import pwd
 import subprocess
+import sys
 from pathlib import Path
 
 from . import newcomer
@@ -31,7 +32,7 @@ def as_user(user: User, home: Path, argv: list[str]) -> list[str]:
 def find_python(cell: Cell, directory: Path, log: Path) -> str:
     """Return the interpreter of a cell, after installing it from conda-forge if the cell asks for that."""
     if not cell.conda_python:
-        return "/usr/bin/python3"
+        return str(Path(sys.executable).resolve())
     prefix = directory / f"conda-{cell.conda_python}"
     if not prefix.exists():
         command = ["micromamba", "create", "--yes", "--always-copy", "--prefix", str(prefix)]
