@@ -49,7 +49,7 @@ async def test_guarded_connect_fails_cleanly(every_daemon, monkeypatch: pytest.M
     for number, transport_class in opening.TRANSPORTS.items():
         monkeypatch.setitem(opening.TRANSPORTS, number, guarded(transport_class))
     refusals = await count_refusals()
-    assert refusals >= {"shm": 9, "socket": 6}[every_daemon.config.transport]
+    assert refusals >= {"shm": 9, "socket": 5}[every_daemon.config.transport]
 
 
 async def count_refusals() -> int:

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import errno
-import mmap
 import os
 import socket
 import stat
 import subprocess
 import sys
 from pathlib import Path
-from typing import Any
 from unittest import mock
 
 import pytest
@@ -161,15 +159,12 @@ def test_opening_shm_file_does_not_block_on_fcntl_lease(directory: Path) -> None
         holder.kill()
 
 
-def test_truncation_during_mmap_raises(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_truncation_before_mmap_raises(directory: Path) -> None:
     path = directory / "file"
     path.write_bytes(bytes(4096))
 
-    def cut(*arguments: Any) -> None:
-        raise ValueError("mmap length is greater than file size")
-
     with open_shared_file(str(path), 4096) as descriptor:
-        monkeypatch.setattr(mmap, "mmap", cut)
+        os.truncate(path, 100)
         with pytest.raises(MessageError, match="truncated to less than 4096 bytes"):
             map_shared(descriptor, 4096)
 

@@ -31,13 +31,7 @@ WORD: Final = 4
 _MIN_PAGE_SIZE: Final = 4096
 _UINT32: Final = struct.Struct("=I")
 
-_MAP_FIXED: Final = 0x10
-"""From asm-generic/mman-common.h. The `mmap` module doesn't define it."""
-
 _ZERO_OFFSET: Final = ctypes.c_long(0)
-
-_mmap = ctypes.CDLL(None, use_errno=True).mmap
-_mmap.restype = ctypes.c_void_p
 
 _lseek = ctypes.PyDLL(None).lseek  # PyDLL keeps the GIL
 _lseek.restype = ctypes.c_long
@@ -76,8 +70,8 @@ class MappedMemory(Memory):
 
     def __init__(self, fd: int, size: int) -> None:
         """Map the file. The caller keeps ownership of `fd`."""
+        self.content = map_shared(fd, size)
         try:
-            self.content = _map_without_descriptor(fd, size)
             self._fd = os.dup(fd)
         except OSError as error:
             raise _mapping_failed(error) from error
@@ -201,30 +195,11 @@ def create_memory(path: str, size: int) -> Memory:
 def map_shared(fd: int, size: int) -> mmap.mmap:
     """Map a shared file for reading and writing, or raise `CsError` on failure."""
     try:
-        return mmap.mmap(fd, size)
+        return mmap.mmap(fd, size, trackfd=False)
     except OSError as error:
         raise _mapping_failed(error) from error
     except ValueError as error:
         raise MessageError(f"truncated to less than {size} bytes", field="shared file") from error
-
-
-def _map_without_descriptor(fd: int, size: int) -> mmap.mmap:
-    """Map a file, but without the hidden duplicate of `fd` that `mmap.mmap(fd, size)` would keep open.
-
-    `trackfd=False` would require Python 3.13, so we map the file over anonymous memory. That memory is
-    shared too: a private mapping would count against RLIMIT_DATA, and its address might lack the alignment
-    that shared mappings need on some architectures.
-    """
-    mapping = mmap.mmap(-1, size, mmap.MAP_SHARED)
-    address = _address(mapping)
-    protection = mmap.PROT_READ | mmap.PROT_WRITE
-    flags = mmap.MAP_SHARED | _MAP_FIXED
-    result = _mmap(ctypes.c_void_p(address), ctypes.c_size_t(size), protection, flags, fd, _ZERO_OFFSET)
-    if result != address:
-        number = ctypes.get_errno()
-        mapping.close()
-        raise OSError(number, os.strerror(number))
-    return mapping
 
 
 def _mapping_failed(error: OSError) -> CsError:
