@@ -40,15 +40,10 @@ def main(name: str, make_vote: Callable[[str], Vote], argument: str, description
         vote = make_vote(options.argument)
     except ValueError as error:
         parser.error(str(error))
-    message = ""
     try:
         trio.run(run_until_signal, name, vote, options.address)
     except* CsError as errors:
-        message = "\n".join(map(str, errors.exceptions))
-    # Exit outside the `except*` block. Inside it, Python 3.11.2 would wrap the SystemExit in an exception
-    # group, and the user would see a traceback.
-    if message:
-        sys.exit(message)
+        sys.exit("\n".join(map(str, errors.exceptions)))
 
 
 async def run_until_signal(name: str, vote: Vote, address: str | None) -> None:

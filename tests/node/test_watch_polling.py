@@ -386,14 +386,12 @@ async def test_trio_poll_in_other_thread(watcher):
     assert (await watcher.current()).quorate
 
 
-def test_changes_are_reported_once_with_asyncio_timeouts(threaded_cluster):
-    """On Python 3.11, `wait_for` runs the call in a temporary task."""
-
+def test_changes_are_reported_once_from_temporary_task(threaded_cluster):
     async def main():
         async with watch_quorum(threaded_cluster.address(1), patience=DEADLINE) as watcher:
             await anext(watcher)
             threaded_cluster.kill(3)
-            first = await asyncio.wait_for(watcher.current(), DEADLINE)
+            [first] = await asyncio.gather(watcher.current())
             threaded_cluster.kill(2)
             return first.changes + (await anext(watcher)).changes
 

@@ -156,7 +156,7 @@ async def fail_in_background(cluster):
 @in_asyncio
 @pytest.mark.parametrize("fail", [fail_in_work, fail_in_background])
 async def test_error_after_own_cancel(threaded_pair, fail):
-    """Since Python 3.13, a `TaskGroup` that fails repeats every request, also one that was caught."""
+    """A `TaskGroup` that fails repeats every request, also one that was caught."""
     await time_out()
     with pytest.raises(ConnectionRefusedError):
         await fail(threaded_pair)
@@ -315,7 +315,6 @@ async def test_restart_after_outside_expires_timeout(threaded_pair):
             async with asyncio.timeout(None) as timeout:
                 call_from_outside(timeout.reschedule, 0)
                 await wait_forever()
-        # This must come second. On Python 3.11.2, it makes later timeouts raise `CancelledError`.
         await time_out()
         await lose_quorum(threaded_pair)
 
@@ -589,7 +588,6 @@ async def test_exit_request_can_be_caught(call, error):
         await call(function)
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="eager tasks are new in Python 3.12")
 def test_eager_task_factory(call):
     async def function():
         await time_out()
@@ -837,7 +835,7 @@ async def test_unhashable_group_fails(call_in_library):
 
 @in_asyncio
 async def test_swallowed_stop_in_failing_group(call_in_library):
-    """Since Python 3.13, the group repeats the request with `uncancel` and `cancel`."""
+    """The group repeats the request with `uncancel` and `cancel`."""
 
     async def child(parent):
         call_from_outside(parent.cancel)
@@ -895,8 +893,6 @@ async def signal_in_callback():
 
 
 async def signal_in_wait_for():
-    """On Python 3.11, `wait_for` swallows a cancellation if its task has finished."""
-
     async def check():
         send_sigint()
 

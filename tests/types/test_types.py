@@ -77,7 +77,6 @@ async def test_bad_trackstart_flags_do_not_leak_simulator_memory() -> None:
     "value", [NodeState(0), NodeState(99), NodeState.MEMBER, InfoFlags(2 | 1 << 20), TrackFlags(9)], ids=repr
 )
 def test_unknown_enum_values_are_picklable(value: NodeState | OpenFlag) -> None:
-    """On unpickling, Python 3.11.2 looks a member up by its name."""
     copies = [copy.copy(value), copy.deepcopy(value), pickle.loads(pickle.dumps(value))]
     assert [(type(twin), twin) for twin in copies] == [(type(value), value)] * 3
 

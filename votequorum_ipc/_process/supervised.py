@@ -208,7 +208,7 @@ def _fork_supervisor(job: Job, deadline: float) -> tuple[int, socket.socket]:
     child_end.setblocking(False)
     try:
         with child_end, signals_blocked(), warnings.catch_warnings():
-            # Python 3.12 warns about forking a multithreaded process, because another thread may hold a lock.
+            # Python warns about forking a multithreaded process, because another thread may hold a lock.
             # The supervisor never acquires a lock, so we can ignore the warning.
             warnings.simplefilter("ignore", DeprecationWarning)
             pid = os.fork()

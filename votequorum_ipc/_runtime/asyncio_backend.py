@@ -187,8 +187,7 @@ class _Lock:
 class _Tasks:
     """A task group that can be cancelled. If it fails, the caller gets its errors, and then any cancellation.
 
-    A failing `asyncio.TaskGroup` drops a cancellation before Python 3.13. Since then, it repeats even one
-    that the program has caught.
+    A failing `asyncio.TaskGroup` would repeat even a cancellation that the program has caught.
 
     This is not an async generator, because `shutdown_asyncgens` would close it while its task is pending.
     """

@@ -1,9 +1,9 @@
 """Awaits the program's function, and then withdraws the cancellation requests that it has left behind.
 
 Our cancel scopes rely on `Task.cancelling` to tell their own cancellation from a real one. A lot of code
-cancels its own task and never calls `uncancel`: a failed `TaskGroup` before Python 3.13, and older versions
-of anyio, httpx and aiohttp. The task would then look cancelled for good. We can't move the function to a
-child task, because programs rely on `current_task` and `all_tasks`.
+cancels its own task and never calls `uncancel`: older versions of anyio, httpx and aiohttp, for example. The
+task would then look cancelled for good. We can't move the function to a child task, because programs rely on
+`current_task` and `all_tasks`.
 
 A request is *internal* if it comes from the function's context, which its callbacks and child tasks inherit.
 A signal handler, such as the one for Ctrl-C, only borrows the context of the code that it interrupts, so its
@@ -94,8 +94,8 @@ async def call_isolated(function: Callable[[], Coroutine[Any, Any, Result]]) -> 
 async def _cancel_again(error: BaseException) -> NoReturn:
     """Raise the error of a request that was caught, unless its sender repeats it.
 
-    anyio repeats a request in every turn, and only recognizes its own error. Since Python 3.13, a failing
-    `TaskGroup` repeats it once, and a second error would interrupt the caller's cleanup.
+    anyio repeats a request in every turn, and only recognizes its own error. A failing `TaskGroup` repeats
+    it once, and a second error would interrupt the caller's cleanup.
     """
     await asyncio.sleep(0)
     reraise(error)

@@ -61,7 +61,6 @@ def register_moved_classes(package: str) -> None:
 
 def has_added_fields(cls: type[T]) -> type[T]:
     """Decorate a frozen dataclass with slots, so that fields that a pickle lacks get their defaults."""
-    # Before Python 3.11.4, `dataclass(slots=True)` replaces a `__setstate__` that the class defines.
     cls.__setstate__ = _restore_with_defaults  # type: ignore[attr-defined]
     return cls
 

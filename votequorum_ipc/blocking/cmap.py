@@ -3,13 +3,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Buffer, Callable, Collection, Iterable
 
 from .._runtime.blocking_backend import RunLock, run_blocking
 from ..cmap import Cmap as AsyncCmap
 from ..ipc import Address
 from ..types import KeyChange, MapName, TrackType, TypedValue, Value, ValueType
-from ..types.buffers import Buffer
 from .handle import Handle
 
 

@@ -1,20 +1,10 @@
 """Helpers for binary payloads. A payload can be any object that supports the buffer protocol."""
 
 import contextlib
-import sys
-from collections.abc import Collection
-from typing import TYPE_CHECKING, SupportsBytes
+from collections.abc import Buffer, Collection
+from typing import SupportsBytes
 
 from ..errors import InvalidParam
-
-if sys.version_info >= (3, 12):
-    from collections.abc import Buffer
-elif TYPE_CHECKING:
-    from typing_extensions import Buffer  # Type checkers have built-in stubs for this module.
-else:
-    Buffer = bytes | bytearray | memoryview
-
-__all__ = ["Buffer", "buffer_size"]
 
 Payload = Buffer | SupportsBytes | Collection[int]
 """Anything that `as_buffer` accepts."""

@@ -30,10 +30,6 @@ class NodeState(enum.IntEnum):
         member._value_ = value
         return member
 
-    def __reduce_ex__(self, protocol: object) -> tuple[type[NodeState], tuple[int]]:
-        # Pickle by value. Some Python 3.11 releases pickle by name, which fails for unknown states.
-        return NodeState, (int(self),)
-
 
 class OpenFlag(enum.IntFlag):
     """An `IntFlag` that preserves unknown bits, but doesn't cache the values that contain them.

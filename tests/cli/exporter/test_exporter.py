@@ -401,7 +401,7 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
         subprocess.run(["openssl", *words], cwd=directory, check=True, capture_output=True)
 
     new = ["req", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "2"]
-    # Since Python 3.13, clients verify strictly, which requires this extension in a CA certificate.
+    # Clients verify strictly, which requires this extension in a CA certificate.
     authority = ["-x509", "-addext", "keyUsage=critical,keyCertSign"]
     openssl(*new, *authority, "-subj", "/CN=authority", "-keyout", "ca.key", "-out", "ca.crt")
     (directory / "names").write_text("subjectAltName=IP:127.0.0.1\n")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import enum
-import sys
 from dataclasses import replace
 
 from .doubles import LIFETIME
@@ -28,7 +27,7 @@ class Fault(enum.StrEnum):
 def is_valid(scenario: Scenario) -> bool:
     """Return False if the function gets a `CancelledError` even without the library, and without a stop.
 
-    Since Python 3.13, a failing `TaskGroup` repeats the request that an old timeout has left behind.
+    A failing `TaskGroup` repeats the request that an old timeout has left behind.
     """
     ending = run_scenario(replace(scenario, api=Api.PLAIN, catches_stop=False)).ending
     return ending is not None and not ending.is_cancelled
@@ -82,7 +81,7 @@ def _may_lack_message(scenario: Scenario, history: History, ending: Ending) -> b
     """Return whether asyncio itself may have dropped the message by which anyio recognizes its error."""
     if len(history.arrivals) > 1:
         return True  # Two close requests are merged into one error.
-    if sys.version_info >= (3, 13) and scenario.body.kinds() & {"task_group", "task_group_with_body"}:
+    if scenario.body.kinds() & {"task_group", "task_group_with_body"}:
         return True  # A failing group repeats the request without its message.
     # The function's `gather` can raise a child's error.
     return any(call.error is ending.error for call in history.calls)

@@ -146,11 +146,10 @@ class Asyncio(_Async):
 
 
 class WaitFor(Asyncio):
-    """Calls through `asyncio.wait_for`, which on Python 3.11 runs each call in a task of its own."""
+    """Calls through `asyncio.wait_for`."""
 
     async def call(self, function: Callable[[], Awaitable[Any]], timeout: float, steps: int | None) -> Any:
         if steps:
-            # If `wait_for` is cancelled while it is timing out, it leaves its task running.
             return await super().call(function, timeout, steps)
         with contextlib.suppress(TimeoutError):
             return await asyncio.wait_for(function(), timeout)

@@ -110,8 +110,8 @@ def open_line_input(complete: Completer) -> Iterator[LineInput]:
     terminal_settings = termios.tcgetattr(sys.stdin)
     readline.set_completer(completer)
     readline.set_completer_delims(" ,:")
-    # Some Pythons use libedit, which has its own syntax. `readline.backend` requires Python 3.13.
-    if "libedit" in (readline.__doc__ or ""):
+    # Some Pythons use libedit, which has its own syntax.
+    if readline.backend == "editline":
         readline.parse_and_bind("bind ^I rl_complete")
     else:
         readline.parse_and_bind("tab: complete")

@@ -17,7 +17,6 @@ from typing import Final
 _WAITS: Final = {
     ("threading", "Condition.wait"): "timeout",  # Also `Event`, `Semaphore`, `Queue` and `Future`.
     ("threading", "Thread.join"): "timeout",
-    ("threading", "Thread._wait_for_tstate_lock"): "timeout",  # `join`, before Python 3.13.
     ("concurrent.futures.thread", "_worker"): None,
     ("logging.handlers", "QueueListener.dequeue"): None,
     ("trio._core._thread_cache", "WorkerThread._work"): None,

@@ -1,7 +1,7 @@
 """Identifies the task that called an async method, even if another task runs the coroutine.
 
-On Python 3.11, `asyncio.wait_for(method())` runs the coroutine in a temporary task. The body of an async
-function only starts in that task, so the caller has to be recorded by a regular function.
+`asyncio.gather(method())` and `asyncio.shield(method())` run the coroutine in a temporary task. The body of
+an async function only starts in that task, so the caller has to be recorded by a regular function.
 """
 
 from __future__ import annotations
@@ -9,7 +9,6 @@ from __future__ import annotations
 import contextvars
 import functools
 import inspect
-import sys
 from collections.abc import Callable, Coroutine, Hashable
 from typing import Any, Final, TypeVar, cast
 
@@ -54,10 +53,5 @@ def records_caller(method: MethodT) -> MethodT:
         return run(self, current().current_task())
 
     functools.update_wrapper(call, method)
-    if sys.version_info >= (3, 12):
-        inspect.markcoroutinefunction(call)
-    else:
-        # A `partial`, as in `ipc.connecting`, won't do: a mock with `autospec` would no longer get `self`.
-        # This flag is all that `inspect` checks. The interpreter ignores it when it calls the function.
-        call.__code__ = call.__code__.replace(co_flags=call.__code__.co_flags | inspect.CO_COROUTINE)
+    inspect.markcoroutinefunction(call)
     return cast("MethodT", call)
