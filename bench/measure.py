@@ -15,15 +15,13 @@ import sys
 import tempfile
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from harness.config import Config, Device, Node
 from harness.daemon import Daemon, one_node
 from harness.host import ROOT
 
 from .table import Rounds, Row
-
-Key = TypeVar("Key")
 
 BACKENDS: Final = ("blocking", "logging", "asyncio", "trio")
 
@@ -147,7 +145,7 @@ def _children_cpu_time() -> float:
     return (usage.ru_utime + usage.ru_stime) * 1e6
 
 
-def alternate(rounds: int, sides: Mapping[Key, Callable[[], float]]) -> dict[Key, list[float]]:
+def alternate[Key](rounds: int, sides: Mapping[Key, Callable[[], float]]) -> dict[Key, list[float]]:
     """Measure each side once per round, in alternating order. An extra first round is a warm-up."""
     results: dict[Key, list[float]] = {name: [] for name in sides}
     order = list(sides)

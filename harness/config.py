@@ -10,12 +10,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from .installation import demands_encryption
 
-Value: TypeAlias = "str | int | Section"
-Section: TypeAlias = "list[tuple[str, Value]]"
+type Value = str | int | Section
+type Section = list[tuple[str, Value]]
 
 FAST_TOTEM: Mapping[str, str | int] = {
     # A failure is detected after the token and consensus timeouts, and consensus is 1.2 times token. With

@@ -8,11 +8,9 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator
-from typing import NoReturn, TypeVar
+from typing import NoReturn
 
 from votequorum_ipc._runtime.backend import sleep
-
-T = TypeVar("T")
 
 DEADLINE = 100.0
 """The default timeout in seconds. Nothing should take this long, even on a very busy machine."""
@@ -24,7 +22,7 @@ class DeadlineError(AssertionError):
     """A condition was not met in time."""
 
 
-def eventually(
+def eventually[T](
     condition: Callable[[], T], *, within: float = DEADLINE, otherwise: str | Callable[[], str] = ""
 ) -> T:
     """Call `condition` until it returns a true value, and return that value. This blocks the calling thread.
@@ -39,7 +37,7 @@ def eventually(
     raise AssertionError("unreachable")
 
 
-async def eventually_async(
+async def eventually_async[T](
     condition: Callable[[], T], *, within: float = DEADLINE, otherwise: str | Callable[[], str] = ""
 ) -> T:
     """Like `eventually`, but lets other tasks run between checks."""
@@ -59,7 +57,7 @@ def hang() -> NoReturn:
         time.sleep(_SHORTEST)
 
 
-def _attempts(
+def _attempts[T](
     condition: Callable[[], T], within: float, otherwise: str | Callable[[], str]
 ) -> Iterator[tuple[float, T]]:
     """Yield (delay before the next check, result) for each check. The last check is after the deadline."""

@@ -10,13 +10,10 @@ from __future__ import annotations
 import math
 import random
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar, TypeVarTuple
+from typing import Final
 
 from ._runtime.backend import current_time, sleep
 from .errors import TryAgain
-
-T = TypeVar("T")
-Args = TypeVarTuple("Args")
 
 INITIAL_DELAY: Final = 0.01
 MAX_DELAY: Final = 1.0
@@ -44,7 +41,7 @@ class Backoff:
         return delay * random.uniform(0.5, 1)
 
 
-async def retry(
+async def retry[*Args, T](
     call: Callable[[*Args], Awaitable[T]], *args: *Args, timeout: float = math.inf, deadline: float = math.inf
 ) -> T:
     """Call an async function, and retry with exponential backoff for as long as it raises `TryAgain`.

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 import ctypes
 from collections.abc import Callable
-from typing import Any, ClassVar, ParamSpec, Self, TypeVar
+from typing import Any, ClassVar, Self
 
 import trio
 
 from ..installation import load_library
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 CS_OK = 1
 CS_DISPATCH_ALL = 2  # corotypes.h
@@ -34,7 +31,7 @@ def load(name: str) -> ctypes.CDLL:
     return load_library(f"lib{name}.so.{_SUFFIXES[name]}")
 
 
-async def in_thread(call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+async def in_thread[**P, T](call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Make a blocking call from trio. If cancelled, the call continues in its thread until it completes."""
     return await trio.to_thread.run_sync(lambda: call(*args, **kwargs), abandon_on_cancel=True)
 

@@ -39,7 +39,6 @@ import time
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import product
-from typing import Generic, TypeVar
 
 from harness.vqsim import PARTITIONS, Stuck, Vqsim
 from harness.waiting import DEADLINE
@@ -94,11 +93,8 @@ class _Device:
     polling: bool = False
 
 
-AnyCluster = TypeVar("AnyCluster", bound=Cluster)
-
-
 @dataclass
-class ModelRun(Generic[AnyCluster]):
+class ModelRun[AnyCluster: Cluster]:
     """Runs a scenario in the model, and emulates vqsim's built-in quorum devices."""
 
     cluster: AnyCluster

@@ -15,19 +15,16 @@ import gc
 import random
 import sys
 from collections.abc import Awaitable, Callable, Iterator
-from typing import TypeVar
 
 import trio
 from trio.testing import MockClock
-
-T = TypeVar("T")
 
 # trio has no public way to seed its scheduler. These are the hooks that pytest-trio uses.
 _run = sys.modules.get("trio._core._run")
 CAN_SEED_SCHEDULER = hasattr(_run, "_r") and hasattr(_run, "_ALLOW_DETERMINISTIC_SCHEDULING")
 
 
-def run(program: Callable[[MockClock], Awaitable[T]], seed: int) -> T:
+def run[T](program: Callable[[MockClock], Awaitable[T]], seed: int) -> T:
     """Run a program under trio; it receives the clock, which starts at 0."""
     clock = MockClock(autojump_threshold=0)
     with _deterministic(seed):

@@ -15,7 +15,7 @@ import os
 import signal
 from collections.abc import Awaitable, Callable
 from numbers import Real
-from typing import Final, TypeVar, TypeVarTuple
+from typing import Final
 
 from .._util.kernel import KillTimer, boottime, prepare_fatal_signal
 from .._util.printing import printable
@@ -23,9 +23,6 @@ from ..errors import InvalidParam
 from .lock import LockPermit
 from .permit import Permit, QuorumPermit
 from .runner import Action, run_permitted
-
-T = TypeVar("T")
-ArgsT = TypeVarTuple("ArgsT")
 
 STOP_WITHIN: Final = 10.0
 """The default time that a command or function is given to stop, in seconds."""
@@ -38,7 +35,7 @@ _STDERR_FD: Final = 2
 _log = logging.getLogger("votequorum_ipc.running")  # The documented name, without the underscore.
 
 
-async def run_while_quorate(
+async def run_while_quorate[*ArgsT, T](
     work: Callable[[*ArgsT], Awaitable[T]],
     *args: *ArgsT,
     lock: str | None = None,

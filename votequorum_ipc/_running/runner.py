@@ -12,15 +12,13 @@ import enum
 import functools
 import math
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar, cast
+from typing import Final, cast
 
 from .._runtime.backend import move_on_after, shielded
 from .._runtime.tasks import run_with_background_task
 from .._util.kernel import boottime
 from .permit import Permission, Permit
 from .rules import UNKNOWN_DELAY
-
-T = TypeVar("T")
 
 RELEASE_TIMEOUT: Final = 3.0
 """Before exiting, we spend at most this many seconds telling the other nodes that the lock is free."""
@@ -61,7 +59,7 @@ class StopFailed(Exception):
     """
 
 
-async def run_permitted(
+async def run_permitted[T](
     permit: Permit,
     work: Callable[[], Awaitable[T]],
     set_deadline: Callable[[float], None],

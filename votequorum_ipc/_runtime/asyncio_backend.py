@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn, Self
 
 from .._util.exception_groups import reraise
 from .asyncio_isolation import call_isolated, delivered_requests, withdraw_own_request
-from .backend_protocol import INFINITY, Args, Event, Result, TaskGroup
+from .backend_protocol import INFINITY, Event, TaskGroup
 from .borrowed import BorrowedModule
 from .polling import TemporaryEpoll
 
@@ -203,7 +203,7 @@ class _Tasks:
         self._scope.__enter__()
         return self._start, self._cancel
 
-    def _start(self, function: Callable[[*Args], Coroutine[Any, Any, Any]], *args: *Args) -> None:
+    def _start[*Args](self, function: Callable[[*Args], Coroutine[Any, Any, Any]], *args: *Args) -> None:
         child = asyncio.create_task(function(*args))
         self._children.add(child)
         child.add_done_callback(self._on_child_exit)
@@ -379,7 +379,7 @@ class AsyncioBackend:
         await asyncio.sleep(seconds)
 
     @types.coroutine
-    def checkpoint(self) -> Generator[None, None, None]:
+    def checkpoint(self) -> Generator[None]:
         yield  # equivalent to asyncio.sleep(0)
 
     let_others_run = checkpoint
@@ -408,13 +408,13 @@ class AsyncioBackend:
                 raise cancelled
         task.result()
 
-    async def isolated(self, function: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
+    async def isolated[Result](self, function: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
         return await call_isolated(function)
 
-    def call_protected(self, function: Callable[[*Args], None], /, *args: *Args) -> None:
+    def call_protected[*Args](self, function: Callable[[*Args], None], /, *args: *Args) -> None:
         function(*args)
 
-    def await_protected(
+    def await_protected[*Args, Result](
         self, function: Callable[[*Args], Awaitable[Result]], /, *args: *Args
     ) -> Awaitable[Result]:
         return function(*args)

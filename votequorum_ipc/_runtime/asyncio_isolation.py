@@ -33,7 +33,6 @@ from types import FrameType
 from typing import TYPE_CHECKING, Any, Final, NoReturn, Self
 
 from .._util.exception_groups import reraise
-from .backend_protocol import Result
 from .borrowed import BorrowedModule
 
 if TYPE_CHECKING:
@@ -69,7 +68,7 @@ def _active_calls(task: asyncio.Task[Any]) -> Iterator[_Requests]:
         uncancel = requests._uncancel
 
 
-async def call_isolated(function: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
+async def call_isolated[Result](function: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
     """Implement `Backend.isolated`."""
     task = asyncio.current_task()
     assert task is not None
@@ -230,7 +229,7 @@ class _Requests:
         return count
 
 
-class _ObservedCoroutine(Awaitable[Result], Generator[Any, Any, Result]):
+class _ObservedCoroutine[Result](Awaitable[Result], Generator[Any, Any, Result]):
     """Calls `on_resume` before each step of a coroutine, with the error that is thrown into it, if any."""
 
     def __init__(

@@ -8,13 +8,11 @@ from __future__ import annotations
 import select
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
-from typing import TYPE_CHECKING, Any, Final, Protocol, Self, TypeVar, TypeVarTuple
+from typing import TYPE_CHECKING, Any, Final, Protocol, Self
 
 if TYPE_CHECKING:
     from _typeshed import HasFileno
 
-Args = TypeVarTuple("Args")
-Result = TypeVar("Result")
 
 INFINITY: Final = float("inf")
 
@@ -109,20 +107,20 @@ class Backend(Protocol):
         An exception from the function comes first.
         """
 
-    async def isolated(self, function: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
+    async def isolated[Result](self, function: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
         """Await a function in this task, and hide the cancellations that it both causes and catches.
 
         Any other cancellation stays in effect, even if the function swallows it.
         """
 
-    def call_protected(self, function: Callable[[*Args], None], /, *args: *Args) -> None:
+    def call_protected[*Args](self, function: Callable[[*Args], None], /, *args: *Args) -> None:
         """Call a function that must not be interrupted by Ctrl-C.
 
         trio then raises `KeyboardInterrupt` at a checkpoint instead. The other backends just call the
         function: asyncio turns Ctrl-C into a cancellation, and a blocking call must stay interruptible.
         """
 
-    def await_protected(
+    def await_protected[*Args, Result](
         self, function: Callable[[*Args], Awaitable[Result]], /, *args: *Args
     ) -> Awaitable[Result]:
         """Like `call_protected`, for an async function. Ctrl-C still ends its waits."""

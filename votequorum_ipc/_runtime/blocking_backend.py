@@ -19,11 +19,11 @@ import threading
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, Sequence
 from contextlib import AbstractAsyncContextManager
-from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from ..errors import BadHandle, Busy, Timeout, is_system_error
 from .backend import BLOCKING_RUNS, NO_LOOP, BlockingRun
-from .backend_protocol import INFINITY, Args, Edges, Event, Result, TaskGroup
+from .backend_protocol import INFINITY, Edges, Event, TaskGroup
 from .forking import notice_fork
 from .polling import OneShotFlag, PollableFlag, new_poller
 from .run_lock import RunLock
@@ -33,7 +33,6 @@ if TYPE_CHECKING:
 
 __all__ = ["BlockingBackend", "DeadlinePassed", "RunLock", "close_blocking", "run_blocking", "timeout_error"]
 
-T = TypeVar("T")
 
 _MAX_WAIT: Final = 86400.0
 """The maximum duration of a single wait, in seconds. poll(2) accepts at most 2**31 milliseconds."""
@@ -61,7 +60,7 @@ def timeout_error(timeout: float, operation: str = "the call") -> Timeout:
     return Timeout(f"corosync did not respond to {operation} within {timeout:g} s")
 
 
-def run_blocking(
+def run_blocking[T](
     coroutine: Coroutine[Any, Any, T],
     timeout: float | None = None,
     lock: RunLock | None = None,
@@ -141,7 +140,7 @@ def _runs_with_lock(run: BlockingRun | None, lock: RunLock | None) -> list[Block
     return runs
 
 
-def _run(
+def _run[T](
     coroutine: Coroutine[Any, Any, T],
     timeout: float | None,
     run: BlockingRun,
@@ -190,7 +189,7 @@ def _run(
                 run.postponed()
 
 
-async def _with_deadline(
+async def _with_deadline[T](
     coroutine: Coroutine[Any, Any, T],
     deadline: float,
     timeout: float,
@@ -505,13 +504,13 @@ class BlockingBackend:
         finally:
             run.scope = outer_scope
 
-    async def isolated(self, function: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
+    async def isolated[Result](self, function: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
         return await function()
 
-    def call_protected(self, function: Callable[[*Args], None], /, *args: *Args) -> None:
+    def call_protected[*Args](self, function: Callable[[*Args], None], /, *args: *Args) -> None:
         function(*args)
 
-    def await_protected(
+    def await_protected[*Args, Result](
         self, function: Callable[[*Args], Awaitable[Result]], /, *args: *Args
     ) -> Awaitable[Result]:
         return function(*args)

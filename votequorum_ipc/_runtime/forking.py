@@ -20,10 +20,7 @@ import threading
 import time
 import weakref
 from collections.abc import Callable
-from typing import Final, ParamSpec, Protocol, TypeVar
-
-P = ParamSpec("P")
-T = TypeVar("T")
+from typing import Final, Protocol
 
 _MAX_DELAY: Final = 1.0
 """How long a fork and a function that delays it wait for each other, in seconds. Neither blocks, but a signal
@@ -45,7 +42,7 @@ _files: Final[set[weakref.ref[_File]]] = set()
 _handlers: Final[list[Callable[[], None]]] = []
 
 
-def delays_fork(function: Callable[P, T]) -> Callable[P, T]:
+def delays_fork[**P, T](function: Callable[P, T]) -> Callable[P, T]:
     """Make other threads wait with forking until `function` has returned. It must not block."""
 
     @functools.wraps(function)

@@ -8,19 +8,19 @@ the remaining tasks are cancelled. Under the blocking backend, which has no task
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
-from typing import Any, TypeVar
+from typing import Any
 
 from .._util.exception_groups import collapse_exception_group, preserve_exception_group
 from .backend import current
 from .backend_protocol import INFINITY
 
-T = TypeVar("T")
-
 BackgroundTask = Callable[[Callable[[], object]], Coroutine[Any, Any, None]]
 """An async function that takes one argument: a callback that cancels the main task."""
 
 
-async def run_with_background_task(work: Callable[[], Awaitable[T]], background: BackgroundTask) -> T | None:
+async def run_with_background_task[T](
+    work: Callable[[], Awaitable[T]], background: BackgroundTask
+) -> T | None:
     """Run `work` while `background` runs in another task, then cancel that task.
 
     If either function raises an exception, it propagates to the caller. `work` may run the program's own

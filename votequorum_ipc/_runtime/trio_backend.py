@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Seque
 from typing import TYPE_CHECKING, Any, Final
 
 from .._util.exception_groups import collapse_exception_group
-from .backend_protocol import INFINITY, Args, Event, Result, TaskGroup
+from .backend_protocol import INFINITY, Event, TaskGroup
 from .borrowed import BorrowedModule
 
 if TYPE_CHECKING:
@@ -50,11 +50,11 @@ def _offset_of_run() -> trio.lowlevel.RunVar[float | None]:
     return trio.lowlevel.RunVar("clock_offset")
 
 
-def _call(function: Callable[[*Args], None], /, *args: *Args) -> None:
+def _call[*Args](function: Callable[[*Args], None], /, *args: *Args) -> None:
     function(*args)
 
 
-async def _await(function: Callable[[*Args], Awaitable[Result]], /, *args: *Args) -> Result:
+async def _await[*Args, Result](function: Callable[[*Args], Awaitable[Result]], /, *args: *Args) -> Result:
     return await function(*args)
 
 
@@ -113,7 +113,7 @@ class TrioBackend:
         with trio.CancelScope(shield=True):
             await function()
 
-    async def isolated(self, function: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
+    async def isolated[Result](self, function: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
         return await function()
 
     def is_error_in_flight(self) -> bool:

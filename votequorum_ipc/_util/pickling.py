@@ -14,11 +14,9 @@ from __future__ import annotations
 import sys
 from dataclasses import fields
 from types import ModuleType
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from .lazy import lazy_attributes
-
-T = TypeVar("T")
 
 _MOVED_CLASSES: Final = {
     "attack": dict.fromkeys(
@@ -59,7 +57,7 @@ def register_moved_classes(package: str) -> None:
         sys.modules[stand_in.__name__] = stand_in
 
 
-def has_added_fields(cls: type[T]) -> type[T]:
+def has_added_fields[T](cls: type[T]) -> type[T]:
     """Decorate a frozen dataclass with slots, so that fields that a pickle lacks get their defaults."""
     cls.__setstate__ = _restore_with_defaults  # type: ignore[attr-defined]
     return cls

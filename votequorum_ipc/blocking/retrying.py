@@ -4,16 +4,12 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
-from typing import TypeVar, TypeVarTuple
 
 from .._retry import retry as async_retry
 from .._runtime.blocking_backend import run_blocking
 
-T = TypeVar("T")
-Args = TypeVarTuple("Args")
 
-
-def retry(
+def retry[*Args, T](
     call: Callable[[*Args], T], *args: *Args, timeout: float | None = None, deadline: float = math.inf
 ) -> T:
     """Call a function, and retry with exponential backoff for as long as it raises `TryAgain`.

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
 from functools import partial, wraps
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import click
 
@@ -33,8 +33,6 @@ from .common import (
     run_without_loop,
     timeout_option,
 )
-
-T = TypeVar("T")
 
 TYPE_NAMES: Final = {
     "i8": ValueType.INT8,
@@ -95,7 +93,7 @@ class _Target:
     as_json: bool
     address: str | None
 
-    def run(self, call: Callable[[Cmap], Awaitable[T]]) -> T:
+    def run[T](self, call: Callable[[Cmap], Awaitable[T]]) -> T:
         """Connect to the map and return the result of `call`. Exit with status 1 on `CsError`."""
 
         async def main() -> T:

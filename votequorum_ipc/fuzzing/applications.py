@@ -17,7 +17,7 @@ import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from dataclasses import dataclass
 from numbers import Real
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import trio
 
@@ -32,8 +32,6 @@ from ..strategies import Happening
 from ..testing import SimulatedCluster, simulated_cluster
 from ._check_application.virtual_loop import VirtualLoop
 from ._check_application.virtual_time import call_seeded, exclusive_turn
-
-StateT = TypeVar("StateT")
 
 _MAX_STEP: Final = 0.5
 """The maximum time between two checks, in seconds. An invariant can depend on the time alone."""
@@ -56,7 +54,7 @@ _REACTION_TIME: Final = 17
 """The part of the default `settle_time` that doesn't depend on corosync's timeouts, in seconds."""
 
 
-def check_application(
+def check_application[StateT](
     application: Callable[[int, str, StateT], Awaitable[object]],
     config: ClusterConfig,
     schedule: Iterable[Happening],
@@ -138,7 +136,7 @@ def check_application(
 
 
 @dataclass(frozen=True)
-class _Check(Generic[StateT]):
+class _Check[StateT]:
     """The validated arguments of `check_application`."""
 
     application: Callable[[int, str, StateT], Awaitable[object]]
@@ -215,7 +213,7 @@ def _is_or_contains(error: BaseException, types: tuple[type[BaseException], ...]
     return isinstance(error, types)
 
 
-class _Run(Generic[StateT]):
+class _Run[StateT]:
     """One run of a check. All times are in seconds since the application started."""
 
     def __init__(self, check: _Check[StateT]) -> None:

@@ -18,12 +18,9 @@ from __future__ import annotations
 import collections
 import itertools
 from collections.abc import Awaitable, Callable
-from typing import Any, Final, NewType, TypeVar, TypeVarTuple
+from typing import Any, Final, NewType
 
 from .connection import Connection
-
-T = TypeVar("T")
-Args = TypeVarTuple("Args")
 
 Turn = NewType("Turn", object)
 """Identifies a call."""
@@ -47,11 +44,11 @@ class CallOrder:
         self._suspended: dict[Turn, Any] = {}
         """The backend's resume token for each call that is waiting for its turn."""
 
-    def run(self, function: Callable[[Turn, *Args], Awaitable[T]], *args: *Args) -> Awaitable[T]:
+    def run[*Args, T](self, function: Callable[[Turn, *Args], Awaitable[T]], *args: *Args) -> Awaitable[T]:
         """Await `function(turn, *args)`. The turn ends when the function exits."""
         return self._backend.await_protected(self._run, function, *args)
 
-    async def _run(self, function: Callable[[Turn, *Args], Awaitable[T]], *args: *Args) -> T:
+    async def _run[*Args, T](self, function: Callable[[Turn, *Args], Awaitable[T]], *args: *Args) -> T:
         turn = Turn(object())
         try:
             result = await function(turn, *args)

@@ -14,7 +14,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from ..cfg import Cfg
 from ..cmap import Cmap
@@ -225,14 +225,15 @@ def scheduling_misses(values: dict[str, Value]) -> list[SchedulingMiss]:
     return [miss for miss in misses if miss is not None]
 
 
-FieldsT = TypeVar("FieldsT", LinkStatistics, TotemStatistics, SchedulingMiss)
-
-
-def _record_keys(prefix: str, record_type: type[FieldsT]) -> list[str]:
+def _record_keys[FieldsT: (LinkStatistics, TotemStatistics, SchedulingMiss)](
+    prefix: str, record_type: type[FieldsT]
+) -> list[str]:
     return [prefix + field for field in record_type._fields]
 
 
-def _parse_record(values: dict[str, Value], prefix: str, record_type: type[FieldsT]) -> FieldsT | None:
+def _parse_record[FieldsT: (LinkStatistics, TotemStatistics, SchedulingMiss)](
+    values: dict[str, Value], prefix: str, record_type: type[FieldsT]
+) -> FieldsT | None:
     """Build a record from the keys under `prefix`. Return None if any value is not a finite number."""
     fields: list[Any] = []
     for key in _record_keys(prefix, record_type):

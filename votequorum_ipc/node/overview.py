@@ -10,7 +10,7 @@ import os
 from collections.abc import Awaitable, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, aclosing
 from dataclasses import dataclass, field
-from typing import Final, TypeVar
+from typing import Final
 
 from .._runtime.backend import current_time, move_on_after
 from .._util.pickling import has_added_fields
@@ -25,8 +25,6 @@ from .links import Statistics, read_links, read_statistics
 from .margin import is_corosync_qdevice
 from .services import Services
 from .watch import QuorumWatcher
-
-T = TypeVar("T")
 
 SOURCES: Final = ("quorum", "cmap", "cfg", "stats")
 """The data sources that can fail independently. "quorum" includes votequorum."""
@@ -291,7 +289,7 @@ class _Reading:
         warnings = setting_warnings(values, status.info, may_withhold_vote=may_withhold_vote)
         return versions, reload_refused, warnings
 
-    async def _attempt(self, source: str, query: Awaitable[T], timeout: float) -> T | None:
+    async def _attempt[T](self, source: str, query: Awaitable[T], timeout: float) -> T | None:
         started_at = current_time()
         try:
             with move_on_after(timeout):

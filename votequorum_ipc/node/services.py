@@ -16,7 +16,7 @@ import itertools
 import math
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from functools import partial
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from .._handle import Handle
 from .._retry import Backoff
@@ -37,10 +37,6 @@ from ..errors import (
 )
 from ..ipc import Address, sibling
 from ..ipc.attempts import Attempts
-
-HandleT = TypeVar("HandleT", bound=Handle[Any])
-T = TypeVar("T")
-ResultT = TypeVar("ResultT")
 
 ATTEMPT_TIMEOUTS: Final = (1.0, 2.0, 4.0, math.inf)
 """How many seconds corosync may be silent in each attempt. After that, we replace the connection."""
@@ -111,7 +107,7 @@ class Services:
         self.configuration = self._reconnecting("cmap", Cmap.initialize)
         self.statistics = self._reconnecting("cmap", partial(Cmap.initialize, map="stats"))
 
-    def _reconnecting(
+    def _reconnecting[HandleT: Handle[Any]](
         self, service: str, initialize: Callable[..., Awaitable[HandleT]]
     ) -> Reconnecting[HandleT]:
         address = self.address
@@ -135,7 +131,7 @@ class Services:
                 stack.push_async_callback(connection.aclose)
 
 
-class Reconnecting(Generic[T]):
+class Reconnecting[T]:
     """A connection that is opened on demand and reopened after a failure. Tasks may share it.
 
     Args:
@@ -167,7 +163,7 @@ class Reconnecting(Generic[T]):
         self._attempts = Attempts()
         self._closed = False
 
-    async def call(self, function: Callable[[T], Awaitable[ResultT]]) -> ResultT:
+    async def call[ResultT](self, function: Callable[[T], Awaitable[ResultT]]) -> ResultT:
         """Return `await function(connection)`, reconnecting once if the connection has failed.
 
         Raises:

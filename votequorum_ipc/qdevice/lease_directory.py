@@ -17,12 +17,10 @@ import threading
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from .._retry import Backoff
 from .._runtime.backend import sleep
-
-T = TypeVar("T")
 
 # The initial and maximum delays between checks on the thread that accesses the file system, in seconds.
 _INITIAL_POLL_DELAY: Final = 0.001
@@ -68,7 +66,7 @@ class LeaseDirectory:
         check_record_size(record)
         return await self._run_in_thread(partial(self._write, number, record))
 
-    async def _run_in_thread(self, function: Callable[[], T]) -> T:
+    async def _run_in_thread[T](self, function: Callable[[], T]) -> T:
         """Call a function in a new thread.
 
         If we are cancelled, the thread keeps running, and the next call waits for it to finish. A hung file
@@ -156,7 +154,7 @@ class LeaseDirectory:
                 _remove(file.string, dir_fd)
         return True
 
-    def _without_delegation(self, access_file: Callable[[int], T]) -> T:
+    def _without_delegation[T](self, access_file: Callable[[int], T]) -> T:
         """Call `access_file` with extra flags for open(2): O_DIRECT if possible, and otherwise none.
 
         O_DIRECT makes Linux decline a delegation on NFS 4.1 and later. If a node dies with a delegation,

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Awaitable, Callable, Collection
-from typing import Final, TypeVar
+from typing import Final
 
 from .._runtime.silence import move_on_after_silence
 from ..cmap import Cmap
@@ -25,8 +25,6 @@ from ..node._config.nodelist_reader import read_nodelist
 from ..node.services import Services
 from ..types import ALL_TRACK_TYPES, FEATURES, InfoFlags, NodeInfo, Value
 from .schedule import Timeouts
-
-T = TypeVar("T")
 
 _READ_TIMEOUT: Final = 0.25
 """Seconds to wait for cmap. It normally responds in less than a millisecond."""
@@ -198,7 +196,7 @@ class Settings:
             if self._tracking is not None:
                 await self._tracking.aclose()  # Only closing the handle deletes the tracker.
 
-    async def _query(self, call: Callable[[Cmap], Awaitable[T]], timeout: float) -> T | None:
+    async def _query[T](self, call: Callable[[Cmap], Awaitable[T]], timeout: float) -> T | None:
         """Return the result of a cmap call, or None if it fails or times out."""
         self._cmap_failed = False
         with move_on_after_silence(timeout):

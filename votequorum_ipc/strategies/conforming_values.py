@@ -13,7 +13,7 @@ import string
 import struct
 import sys
 from collections.abc import Collection, Iterable, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import construct as c
 from hypothesis import strategies as st
@@ -28,8 +28,6 @@ from ..wire.votequorum import QUORUM_NOTIFICATION, NodeEntry
 from .boundaries import integers_between, lengths
 from .combinators import RARELY, weighted
 from .values import RANGES, byte_strings, integers, lists_of, named_fields, texts, values_of
-
-T = TypeVar("T")
 
 _, _MAX_UINT32 = RANGES["L"]
 
@@ -57,7 +55,7 @@ def _distinct(numbers: Iterable[int], taken: Collection[int] = ()) -> tuple[int,
 
 
 @st.composite
-def _often_empty(draw: st.DrawFn, lists: st.SearchStrategy[tuple[T, ...]]) -> tuple[T, ...]:
+def _often_empty[T](draw: st.DrawFn, lists: st.SearchStrategy[tuple[T, ...]]) -> tuple[T, ...]:
     """Generate the entries that left a membership. Many real changes have none."""
     items = draw(lists)
     return () if draw(RARELY) else items

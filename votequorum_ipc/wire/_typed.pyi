@@ -4,21 +4,17 @@ One class per message describes both the arguments of `encode` and the result of
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Generic, ParamSpec, Self, TypeVar, dataclass_transform
+from typing import Any, Self, dataclass_transform
 
 from ..types import RingId
 from .layout import Layout
 
-P = ParamSpec("P")
-Read = TypeVar("Read")
-Written = TypeVar("Written")
-
-class Message(Layout, Generic[P, Read]):
+class Message[**P, Read](Layout):
     id: int
     encode: Callable[P, bytes]
     def decode(self, data: bytes) -> Read: ...
 
-def message(fields: Callable[P, Read]) -> Message[P, Read]: ...
+def message[**P, Read](fields: Callable[P, Read]) -> Message[P, Read]: ...
 
 class _Tuple(tuple[Any, ...]):
     # ty and pyrefly would check the arguments of `encode` against `tuple.__new__`.
@@ -36,7 +32,7 @@ class Nothing(Fields):
 class Status(Fields):
     error: int = ...
 
-class _Field(Generic[Read, Written]):
+class _Field[Read, Written]:
     """A field for which `encode` accepts more types than `decode` returns."""
     def __get__(self, instance: object, owner: Any) -> Read: ...
     def __set__(self, instance: object, value: Written) -> None: ...

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import io
 from collections.abc import Mapping, Sequence
-from typing import IO, Any, Final, Protocol, TypeVar
+from typing import IO, Any, Final, Protocol
 
 import construct as c
 
@@ -25,10 +25,7 @@ class _Layout(Protocol):
     construct: MessageStruct
 
 
-_LayoutT = TypeVar("_LayoutT", bound=_Layout)
-
-
-def with_id(layouts: Sequence[_LayoutT], id_: object) -> list[_LayoutT]:
+def with_id[LayoutT: _Layout](layouts: Sequence[LayoutT], id_: object) -> list[LayoutT]:
     """Return the layouts that declare this id, followed by those that accept any id."""
     exact = [layout for layout in layouts if layout.id is not None and layout.id == id_]
     return exact + [layout for layout in layouts if layout.id is None]

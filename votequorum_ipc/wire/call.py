@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from ._typed import Message
 
-P = ParamSpec("P")
-ResponseT = TypeVar("ResponseT")
 
-
-class Call(Generic[ResponseT]):
+class Call[ResponseT]:
     """An encoded request, together with the layout of the expected response.
 
     Type checkers can verify `fields` against the `request` layout, and infer the type of the call's result
@@ -23,7 +20,7 @@ class Call(Generic[ResponseT]):
 
     __slots__ = ("data", "fields", "request", "response")
 
-    def __init__(
+    def __init__[**P](
         self,
         request: Message[P, Any],
         response: Message[..., ResponseT],

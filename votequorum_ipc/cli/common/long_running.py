@@ -7,7 +7,7 @@ import math
 import os
 import signal
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Coroutine, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 import trio
 
@@ -15,10 +15,8 @@ from ..._util.exception_groups import collapse_exception_group
 from ...errors import CsError
 from .reporting import fail
 
-T = TypeVar("T")
 
-
-def run(main: Callable[[], Coroutine[Any, Any, T]], *, as_json: bool) -> T:
+def run[T](main: Callable[[], Coroutine[Any, Any, T]], *, as_json: bool) -> T:
     """Run `main` under trio. If it raises `CsError`, print the error and exit with status 1."""
     try:
         with collapse_exception_group(levels=math.inf):

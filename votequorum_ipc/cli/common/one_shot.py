@@ -6,7 +6,7 @@ These run on the blocking backend, so they do not have to import trio.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -18,10 +18,8 @@ from ...node._following.pending_decision import track_pending
 from ...votequorum import Votequorum
 from .reporting import fail
 
-T = TypeVar("T")
 
-
-def run_without_loop(main: Coroutine[Any, Any, T], *, as_json: bool, timeout: float | None = None) -> T:
+def run_without_loop[T](main: Coroutine[Any, Any, T], *, as_json: bool, timeout: float | None = None) -> T:
     """Run `main` in the calling thread and return its result.
 
     If `main` raises `CsError` or takes longer than `timeout` seconds, print the error and exit with status 1.
@@ -34,7 +32,7 @@ def run_without_loop(main: Coroutine[Any, Any, T], *, as_json: bool, timeout: fl
         fail(error, as_json=as_json)
 
 
-async def with_timeout(main: Coroutine[Any, Any, T], seconds: float) -> T:
+async def with_timeout[T](main: Coroutine[Any, Any, T], seconds: float) -> T:
     """Return the result of `main`, or raise a `CsError` if it takes longer than `seconds`."""
     with track_pending() as pending, move_on_after(seconds):
         return await main
@@ -51,7 +49,7 @@ async def with_timeout(main: Coroutine[Any, Any, T], seconds: float) -> T:
     )
 
 
-async def on_votequorum(address: str | None, call: Callable[[Votequorum], Awaitable[T]]) -> T:
+async def on_votequorum[T](address: str | None, call: Callable[[Votequorum], Awaitable[T]]) -> T:
     """Connect to votequorum and return the result of `call`.
 
     If `address` belongs to another service of the same daemon, we derive votequorum's address from it.

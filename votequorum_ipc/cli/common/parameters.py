@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import click
 
 from ..._addresses import locate
 from ..._util.printing import printable
 from ...errors import InvalidParam
-
-FunctionT = TypeVar("FunctionT", bound=Callable[..., Any])
 
 DEFAULT_TIMEOUT: Final = 10.0
 """Default timeout of one-shot commands, in seconds."""
@@ -31,7 +29,7 @@ class Seconds(click.FloatRange):
         return seconds
 
 
-def seconds_option(
+def seconds_option[FunctionT: Callable[..., Any]](
     name: str,
     default: float | None,
     help_text: str,
@@ -81,6 +79,6 @@ timeout_option: Final = seconds_option(
 _json_option: Final = click.option("--json", "as_json", is_flag=True, help="Print JSON instead of text.")
 
 
-def options(function: FunctionT) -> FunctionT:
+def options[FunctionT: Callable[..., Any]](function: FunctionT) -> FunctionT:
     """Add `--json` and `--address` to a command, as the parameters `as_json` and `address`."""
     return _json_option(address_option(function))

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from ..._handle import Handle
 from ...cmap import Cmap
@@ -24,8 +24,6 @@ from .._config.nodelist_reader import read_nodelist
 from ..explain import is_failure
 from ..services import ReconnectBackoff, Services
 from .notifications import STATUS_KEYS
-
-HandleT = TypeVar("HandleT", Quorum, Votequorum)
 
 
 class Subscriptions:
@@ -104,7 +102,7 @@ class Subscriptions:
         finally:
             await self._exit_stack.aclose()
 
-    async def _track(self, handle: HandleT) -> HandleT:
+    async def _track[HandleT: (Quorum, Votequorum)](self, handle: HandleT) -> HandleT:
         async with contextlib.AsyncExitStack() as stack:
             stack.push_async_exit(handle)
             await handle.trackstart()

@@ -10,11 +10,9 @@ import contextvars
 import functools
 import inspect
 from collections.abc import Callable, Coroutine, Hashable
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from ..._runtime.backend import current, running_loops
-
-MethodT = TypeVar("MethodT", bound=Callable[[Any], Coroutine[Any, Any, Any]])
 
 _caller: Final = contextvars.ContextVar[Hashable]("caller", default=None)
 
@@ -38,7 +36,7 @@ def cancellation_check() -> Callable[[], bool]:
     return lambda: bool(task.cancelling() > requests_before)
 
 
-def records_caller(method: MethodT) -> MethodT:
+def records_caller[MethodT: Callable[[Any], Coroutine[Any, Any, Any]]](method: MethodT) -> MethodT:
     """Decorate an async method that uses `calling_task`. It still counts as async, so mocks are awaitable."""
 
     @functools.wraps(method)

@@ -12,13 +12,10 @@ and only switch at an `await`.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Generic, TypeVar
 
 from ..._runtime.backend import checkpoint, current
 from ..._runtime.backend_protocol import Event
 from ..._runtime.silence import is_silence_limited, wait_for_daemon
-
-T = TypeVar("T")
 
 
 class _Caller:
@@ -36,7 +33,7 @@ class _Caller:
             await self.wakeup.wait()
 
 
-class SharedQuery(Generic[T]):
+class SharedQuery[T]:
     """Runs at most one query at a time on behalf of any number of callers."""
 
     def __init__(self) -> None:
