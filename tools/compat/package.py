@@ -2,7 +2,7 @@
 
 The packages are built in a Debian 13 chroot that contains only the Build-Depends, and installed in another
 that contains only their runtime dependencies, so an undeclared dependency causes a failure. Debian 12 is not
-supported, because its trio (0.22) is too old.
+supported, because its Python is too old.
 """
 
 from __future__ import annotations

@@ -122,9 +122,9 @@ def running_loops() -> tuple[str, ...]:
     trio = sys.modules.get("trio")
     if trio is not None:
         try:
-            if _in_trio_task(trio.lowlevel):
+            if trio.lowlevel.in_trio_task():
                 loops += ("trio",)
-        except (AttributeError, RuntimeError):
+        except AttributeError:
             pass
     asyncio = sys.modules.get("asyncio")
     if asyncio is not None:
@@ -134,12 +134,6 @@ def running_loops() -> tuple[str, ...]:
         except AttributeError:
             pass
     return loops
-
-
-def _in_trio_task(lowlevel: Any) -> object:
-    if hasattr(lowlevel, "in_trio_task"):
-        return lowlevel.in_trio_task()
-    return lowlevel.current_task()  # trio before 0.29 only has this function, which raises RuntimeError
 
 
 def current_time() -> float:
