@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
-import os
 import subprocess
 import sys
 from typing import Any, NoReturn
@@ -220,9 +219,8 @@ async def test_watcher_reports_running_out_of_fds(
                     view = await anext(watcher)
             break
     # Only the quorum and votequorum connections are essential; the others just provide names. With shared
-    # memory, each holds 8 file descriptors, and needs one more while it opens the last file. The files of a
-    # server that doesn't run as root take more, because we map them in another way.
-    assert losses == {"shm": 22 if os.geteuid() else 17, "socket": 10}[any_daemon.config.transport]
+    # memory, each holds 8 file descriptors, and needs one more while it opens the last file.
+    assert losses == {"shm": 17, "socket": 10}[any_daemon.config.transport]
 
 
 async def test_cancelled_status_query_leaks_nothing(
