@@ -160,6 +160,10 @@ def test_exit_without_finalize_loses_no_message(shm_daemon, step):
         receiver.join("group")
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as sender:
             assert sender.stdout.readline() == "joined\n"
+            # `members` leaves a request pending, and `mcast` waits for its response. After two round trips,
+            # the daemon has served every connection.
+            receiver.local_get()
+            receiver.local_get()
             with shm_daemon.frozen():
                 print(file=sender.stdin, flush=True)
                 assert sender.stdout.readline() == "sent\n"
