@@ -386,12 +386,17 @@ async def test_trio_poll_in_other_thread(watcher):
     assert (await watcher.current()).quorate
 
 
-def test_changes_are_reported_once_from_temporary_task(threaded_cluster):
+@pytest.mark.parametrize(
+    "wrap", [lambda call: asyncio.wait_for(call, DEADLINE), asyncio.shield], ids=["wait_for", "shield"]
+)
+def test_wrapped_call_reports_changes_once(threaded_cluster, wrap):
+    """`shield` runs the call in a temporary task."""
+
     async def main():
         async with watch_quorum(threaded_cluster.address(1), patience=DEADLINE) as watcher:
             await anext(watcher)
             threaded_cluster.kill(3)
-            [first] = await asyncio.gather(watcher.current())
+            first = await wrap(watcher.current())
             threaded_cluster.kill(2)
             return first.changes + (await anext(watcher)).changes
 
