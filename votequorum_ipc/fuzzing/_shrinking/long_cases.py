@@ -1,0 +1,58 @@
+"""Keep a case that couldn't be shrunk out of its report, by writing it to a file."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections import Counter
+from typing import Final
+
+from .hypothesis_internals import edit_report, format_case, storage_path
+
+_MAX_LINES: Final = 80
+"""The longest case that is printed. That is about nine different requests."""
+
+_ARGUMENT: Final = re.compile(
+    r"^(    \w+=)(.*?),(?:  # [^\n]*)?$(?=\n    \w+=|\n\))", re.DOTALL | re.MULTILINE
+)
+"""Matches an argument of the test function in hypothesis's report. Its further lines are indented more."""
+
+
+def describe_case(case: object) -> str:
+    """Return a short Python expression for a case."""
+    source = format_case(case)
+    return _stored(source, case) or source
+
+
+def shorten_report(case: object) -> None:
+    """Shorten the arguments in the report that hypothesis is preparing for the running case."""
+
+    def shorten(argument: re.Match[str]) -> str:
+        name, source = argument.groups()
+        if expression := _stored(source, case, separator=","):
+            return name + expression
+        return argument[0]
+
+    edit_report(lambda text: _ARGUMENT.sub(shorten, text))
+
+
+def _stored(source: str, case: object, separator: str = "") -> str | None:
+    """Write a long expression to a file, and return one that loads it. Return None to print it instead."""
+    if len(source.splitlines()) <= _MAX_LINES:
+        return None
+    module = f"from votequorum_ipc.strategies.cases import *\n\nCASE = {source}\n".encode()
+    path = storage_path("counterexamples") / f"{hashlib.sha256(module).hexdigest()[:12]}.py"
+    try:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_bytes(module)
+    except OSError:
+        return None
+    # The case refers to a declared service by the name of the test's variable.
+    return f"runpy.run_path({str(path)!r}, globals())['CASE']{separator}  # {_summary(case)}"
+
+
+def _summary(case: object) -> str:
+    if not isinstance(case, tuple | list):
+        return "too long to print"
+    counts = Counter(type(step).__name__ for step in case)
+    return "too long to print: " + ", ".join(f"{count} x {name}" for name, count in counts.most_common())
