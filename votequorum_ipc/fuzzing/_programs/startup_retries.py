@@ -15,6 +15,9 @@ from ...errors import CsErrorCode, MessageError
 from ...wire import reply_error
 from .processes import Stopwatch
 
+DEFERRALS: Final = frozenset({CsErrorCode.TRY_AGAIN, -errno.EAGAIN})
+"""The errors that tell a client to try again, as a `cs_error_t` and as an errno value."""
+
 _MIN_DELAY: Final = 0.002
 _MAX_DELAY: Final = 0.1
 _GROWTH: Final = 1.25
@@ -40,8 +43,8 @@ class Retries:
 
 
 def is_deferral(response: bytes) -> bool:
-    """Return whether a response tells the client to try again, with a `cs_error_t` or an errno value."""
+    """Return whether a response tells the client to try again."""
     try:
-        return reply_error(response) in (CsErrorCode.TRY_AGAIN, -errno.EAGAIN)
+        return reply_error(response) in DEFERRALS
     except MessageError:
         return False
