@@ -1,7 +1,7 @@
 """IPC traffic recorded from corosync's own tools and from Pacemaker.
 
-Each file in `recorded/` is a compressed `votequorum-ipc trace` recording from a single real node. Tests check
-that the simulator responds as corosync did. To record the files again, run
+Each file in `recorded/` is a compressed `votequorum-ipc trace` recording from a single real node, in the
+format that `test-data.md` specifies. To record the files again, run
 `python -m protocol_specs.conversations` as root. corosync must be installed. Pacemaker is optional: if it
 isn't installed, the existing Pacemaker recording is kept. On a busy machine, the tracer can miss a
 connection. The command then fails, and keeps the existing file.

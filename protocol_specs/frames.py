@@ -1,18 +1,13 @@
-"""Load and save the recorded frames in `vectors/`.
-
-There is one TOML file per service. A frame's bytes are stored as a hex dump with up to 16 bytes per line.
-Lines of zeros are omitted, and `size` gives the total length. Each frame also has a caption that explains
-what was happening, and names the C function and the transport that were used.
-"""
+"""Load and save the recorded frames in `vectors/`. `test-data.md` specifies the format of the files."""
 
 from __future__ import annotations
 
 import functools
 import tomllib
-from collections.abc import Iterable, Sequence
-from dataclasses import asdict, dataclass
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from votequorum_ipc.wire import SERVICES, Layout
 from votequorum_ipc.wire.setup import CHUNK_HEADER, CONTROL_BLOCK, RING_HEADER
@@ -56,6 +51,8 @@ class Frame:
     transport: str
     """Either "shm" or "socket"."""
     data: bytes
+    fields: Mapping[str, Any] = field(default_factory=dict, hash=False)
+    """The values of the fields. Empty in a new recording, until `protocol_specs.fields` has run."""
 
     def __str__(self) -> str:
         return f"{self.message}, {self.case}"
@@ -90,15 +87,16 @@ def save(service: str, origin: Origin, frames: Iterable[Frame]) -> None:
     """Write a service's frames to its TOML file in `vectors/`."""
     parts = [
         f"# The {service} frames, captured from corosync and its C clients by protocol_specs/record.py.",
-        "# `bytes` is a hex dump. Lines that contain only zeros are omitted, but still count toward `size`.",
+        "# protocol_specs/fields.py adds the field values, and protocol_specs/test-data.md has the format.",
         "",
         "[recorded_with]",
-        *(f"{key} = {_quoted(value)}" for key, value in asdict(origin).items()),
+        *_pairs(asdict(origin)),
     ]
     for frame in frames:
         parts += ["", "[[frame]]"]
-        parts += [f"{key} = {_quoted(value)}" for key, value in asdict(frame).items() if key != "data"]
+        parts += _pairs({key: value for key, value in asdict(frame).items() if isinstance(value, str)})
         parts += [f"size = {len(frame.data)}", "bytes = '''", *hex_lines(frame.data), "'''"]
+        parts += ["[frame.fields]", *_pairs(frame.fields)]
     _path(service).write_text("\n".join(parts) + "\n")
 
 
@@ -130,9 +128,26 @@ def _path(service: str) -> Path:
     return VECTORS / f"{service}.toml"
 
 
-def _frame(entry: dict[str, str]) -> Frame:
+def _frame(entry: dict[str, Any]) -> Frame:
     data = from_hex_lines(int(entry.pop("size")), entry.pop("bytes").splitlines())
     return Frame(**entry, data=data)
+
+
+def _pairs(table: Mapping[str, Any]) -> list[str]:
+    return [f"{key} = {_toml(value)}" for key, value in table.items()]
+
+
+def _toml(value: Any) -> str:
+    match value:
+        case str():
+            return _quoted(value)
+        case dict():
+            return "{ " + ", ".join(_pairs(value)) + " }"
+        case [dict(), _, *_]:
+            return "[\n" + "".join(f"    {_toml(item)},\n" for item in value) + "]"
+        case list():
+            return "[" + ", ".join(map(_toml, value)) + "]"
+    return str(value)
 
 
 def _quoted(text: str) -> str:

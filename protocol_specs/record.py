@@ -5,6 +5,8 @@ clusters. To record membership changes, we also start a three-node cluster and p
 
 We read the messages from shared memory (see `tape`). The handshake goes over a socket instead, so we capture
 it by putting a relay between the client and the daemon.
+
+The new frames have no field values until you run `protocol_specs.fields`.
 """
 
 from __future__ import annotations

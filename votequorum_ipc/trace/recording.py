@@ -1,12 +1,8 @@
 """Recordings of a trace, as capture files that Wireshark can also open.
 
-Each packet consists of `HEADER` and a payload. A call is stored as a request packet that is immediately
-followed by its response packet. A PROGRAM packet describes a process, and applies to later packets with the
-same pid. `cli/trace/wireshark.lua` decodes the same format.
+protocol_specs/test-data.md specifies the format, and `cli/trace/wireshark.lua` decodes it too.
 
-Stored data: `_parse_packets` reads every version of the format, and each packet has its own. In version 1,
-the flags and the call number are always zero. Version 3 is only for service names that don't fit in `HEADER`:
-the full name and a NUL precede the payload.
+Stored data: `_parse_packets` reads every version of the format, and each packet has its own.
 
 A user may save any subset of the packets with Wireshark, so the reader must not assume that any particular
 packet is present.

@@ -1,7 +1,7 @@
 
 -- wireshark.py prepends `header_size`, `is_little_endian`, `errors` and `messages`. Each entry of `messages`
 -- holds the message name, followed by the name, type, offset and size of each field. A size of -1 means the rest
--- of the message. trace/recording.py defines the packet header.
+-- of the message. protocol_specs/test-data.md specifies the packets.
 
 local kinds = {[0] = "request", "response", "event", "trouble", "program"}
 local REQUEST, RESPONSE, EVENT = 0, 1, 2
