@@ -2,6 +2,7 @@
 
 import pytest
 
+from votequorum_ipc._util.proc_stat import ProcessStat
 from votequorum_ipc.trace.messages import Program
 from votequorum_ipc.trace.programs import program
 
@@ -10,11 +11,13 @@ from votequorum_ipc.trace.programs import program
 def proc(monkeypatch):
     """The files of a fake /proc, by pid and name. Each process is a child of the one before it."""
     files = {}
+    stats = {}
     for pid, name in enumerate(["init", "sshd", "bash", "a) b", "sudo", "corosync-quorum"], 1):
         files[pid, "comm"] = f"{name}\n"
-        files[pid, "stat"] = f"{pid} ({name}) S {pid - 1} 0 0"
+        stats[pid] = ProcessStat("S", parent=pid - 1, group=pid, foreground_group=-1, threads=1)
         files[pid, "loginuid"] = str(2**32 - 1)
     monkeypatch.setattr("votequorum_ipc.trace.programs._read_proc", lambda *key: files.get(key, ""))
+    monkeypatch.setattr("votequorum_ipc.trace.programs.read_stat", stats.get)
     return files
 
 

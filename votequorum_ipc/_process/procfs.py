@@ -12,6 +12,8 @@ import contextlib
 import os
 from pathlib import Path
 
+from .._util.proc_stat import read_stat
+
 
 def own_proc_pid() -> int | None:
     """Return the pid under which /proc lists this process, or None if it is not listed."""
@@ -107,13 +109,10 @@ def listed_descendants(ancestor: int) -> list[int]:
 
 def _parent_of(proc_pid: int) -> int | None:
     """Return the parent of a process, or None if the process has exited or is hidden."""
-    try:
-        stat = Path(f"/proc/{proc_pid}/stat").read_bytes()
-    except OSError:
+    stat = read_stat(proc_pid)
+    if stat is None:
         return None
-    # The command name is in parentheses and may contain any character.
-    fields = stat.rpartition(b")")[2].split()
-    return int(fields[1])
+    return stat.parent
 
 
 def _listed_children(proc_pid: int) -> list[int]:

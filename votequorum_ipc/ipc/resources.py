@@ -4,14 +4,13 @@ The daemon normally removes a connection's files. If the daemon has died, the cl
 client does.
 """
 
-# ruff: noqa: PTH123 - importing pathlib would slow down the start of every client
-
 from __future__ import annotations
 
 import os
 import select
 
 from .._runtime.forking import delays_fork
+from .._util.proc_stat import read_stat
 from ..ring.sockets import HANG_UP
 from .handshake import Setup
 from .transport import Transport
@@ -67,10 +66,5 @@ def _has_exited(pid: int) -> bool:
         return True
     except OSError:
         pass  # the process belongs to another user
-    try:
-        with open(f"/proc/{pid}/stat", "rb") as file:
-            stat = file.read()
-    except OSError:
-        return False
-    # The state follows the command name, which is in parentheses and may contain anything.
-    return stat.rpartition(b") ")[2].startswith((b"Z", b"X"))
+    stat = read_stat(pid)
+    return stat is not None and stat.state in ("Z", "X")

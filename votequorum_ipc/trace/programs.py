@@ -5,6 +5,7 @@ from __future__ import annotations
 import pwd
 from typing import Final
 
+from .._util.proc_stat import read_stat
 from .messages import Program
 
 _MAX_FILE_SIZE: Final = 2048
@@ -55,11 +56,10 @@ def _comm(pid: int) -> str:
 
 
 def _parent_pid(pid: int) -> int:
-    # The format is "pid (comm) state ppid ...", where comm may contain spaces and parentheses.
-    fields = _read_proc(pid, "stat").rpartition(")")[2].split()
-    if not fields:
+    stat = read_stat(pid)
+    if stat is None:
         return 0
-    return int(fields[1])
+    return stat.parent
 
 
 def _read_proc(pid: int, name: str) -> str:
