@@ -1,44 +1,17 @@
 """Retries calls that raise `TryAgain`, with exponential backoff.
 
 In general, the clients leave it to the caller to retry after `TryAgain`. The exceptions are `Cpg`, which
-retries automatically, and some reads in `Cmap`. Delays have random jitter, so that nodes that were refused at
-the same time do not retry in lockstep.
+retries automatically, and some reads in `Cmap`.
 """
 
 from __future__ import annotations
 
 import math
-import random
 from collections.abc import Awaitable, Callable
-from typing import Final
 
 from ._runtime.backend import current_time, sleep
+from ._util.backoff import JitteredBackoff
 from .errors import TryAgain
-
-INITIAL_DELAY: Final = 0.01
-MAX_DELAY: Final = 1.0
-
-
-class Backoff:
-    """Exponential backoff with jitter.
-
-    The base delay doubles each time, up to a maximum. The actual delay is a random value between 50% and 100%
-    of the base delay.
-
-    Args:
-        first: The initial delay, in seconds.
-        most: The maximum delay, in seconds.
-    """
-
-    def __init__(self, first: float = INITIAL_DELAY, most: float = MAX_DELAY) -> None:
-        self._next_delay = first
-        self._max_delay = most
-
-    def pause(self) -> float:
-        """Return the next delay, in seconds."""
-        delay = min(self._next_delay, self._max_delay)
-        self._next_delay = delay * 2
-        return delay * random.uniform(0.5, 1)
 
 
 async def retry[*Args, T](
@@ -60,7 +33,7 @@ async def retry[*Args, T](
         TryAgain: The next attempt would start after the timeout or the deadline. Other exceptions from
             `call` propagate immediately.
     """
-    backoff = Backoff()
+    backoff = JitteredBackoff()
     already_expired = current_time() > deadline
     end = min(deadline, current_time() + timeout)
     while True:

@@ -4,7 +4,7 @@ Everything runs in a single thread, so as long as the tasks behave the same in e
 shared memory. trio normally shuffles the runnable tasks. We make it sort them first, as it does under
 Hypothesis, and we seed the shuffle. The garbage collector only runs between histories.
 
-The library's only source of randomness is the jitter in `Backoff`. That comes from `random`, which we also
+The library's only source of randomness is the jitter of backoffs. That comes from `random`, which we also
 seed. The library only reads the real-time clock to check file sizes, and those don't change here.
 """
 

@@ -11,7 +11,7 @@ import trio
 from .._process.procfs import has_own_proc
 from .._process.supervised import SupervisedProcess
 from .._process.supervisor import Job, Result
-from .._retry import Backoff
+from .._util.backoff import JitteredBackoff
 from .._util.kernel import become_subreaper
 from .runner import Interrupted, StopFailed
 
@@ -72,7 +72,7 @@ class SupervisedCommand:
         self._job = job
         self._deadline = 0.0
         self._process: SupervisedProcess | None = None
-        self._backoff = Backoff(_INITIAL_RETRY_DELAY, _MAX_RETRY_DELAY)
+        self._backoff = JitteredBackoff(_INITIAL_RETRY_DELAY, _MAX_RETRY_DELAY)
 
     @property
     def running(self) -> bool:
@@ -112,7 +112,7 @@ class SupervisedCommand:
             self._job.log(f"cannot be started: {result.start_error}; retrying in {delay:.0f} s")
             await trio.sleep(delay)
             raise Interrupted
-        self._backoff = Backoff(_INITIAL_RETRY_DELAY, _MAX_RETRY_DELAY)
+        self._backoff.reset()
         raise Interrupted("the command's deadline was not extended in time")
 
     def close(self) -> None:
