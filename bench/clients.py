@@ -134,7 +134,15 @@ def decoding() -> Commands:
         for _ in range(count):
             votequorum.NODELIST_NOTIFICATION.decode(nodelist)
 
-    return {"decode_quorum": decode_quorum, "decode_nodelist": decode_nodelist}
+    def parse_nodelist(count: int) -> None:
+        for _ in range(count):
+            votequorum.NODELIST_NOTIFICATION.construct.parse(nodelist)
+
+    return {
+        "decode_quorum": decode_quorum,
+        "decode_nodelist": decode_nodelist,
+        "parse_nodelist": parse_nodelist,
+    }
 
 
 # --- This library, async ---

@@ -58,6 +58,7 @@ ROWS: Final = (
     ),
     Row(f"decode a quorum notification with {MAX_NODES} nodes", "blocking", "decode_quorum", ""),
     Row(f"decode a nodelist notification with {MAX_NODES} nodes", "blocking", "decode_nodelist", ""),
+    Row("the same with `construct.parse`", "blocking", "parse_nodelist", ""),
     Row("connect and disconnect", "blocking", "connect", "connect"),
     Row("start a program, call `getinfo` once, exit", "blocking", "once", "once", QUORUMTOOL),
     Row("shared memory per connection", "blocking", "memory", "memory"),
