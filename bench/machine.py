@@ -12,7 +12,9 @@ from pathlib import Path
 
 def description() -> str:
     """Return the line that follows the table."""
-    processor = re.search(r"^model name\s*: (.*)$", Path("/proc/cpuinfo").read_text(), re.MULTILINE)
+    processor = re.search(
+        r"^model name\s*: (.*)$", Path("/proc/cpuinfo").read_text(encoding="utf-8"), re.MULTILINE
+    )
     corosync = subprocess.run(["corosync", "-v"], capture_output=True, text=True, check=True).stdout
     version = re.search(r"version '([^']*)'", corosync)
     libqb = ctypes.c_char_p.in_dll(ctypes.CDLL("libqb.so.100"), "qb_ver_str").value or b"unknown"

@@ -124,4 +124,7 @@ def _format_number(value: float) -> str:
 def update_page(text: str, page: Path = PAGE, *, marker: str = "bench") -> None:
     """Replace the table between the comments `<!-- marker -->` and `<!-- /marker -->`."""
     section = re.compile(rf"(<!-- {marker} -->\n)(.*?)(<!-- /{marker} -->)", re.DOTALL)
-    page.write_text(section.sub(lambda found: found[1] + text + found[3], page.read_text()))
+    page.write_text(
+        section.sub(lambda found: found[1] + text + found[3], page.read_text(encoding="utf-8")),
+        encoding="utf-8",
+    )

@@ -132,7 +132,7 @@ def _create_namespaces(clock_ahead: int) -> None:
     if _libc.unshare(CLONE_NEWNET | CLONE_NEWNS | (CLONE_NEWTIME if clock_ahead else 0)) != 0:
         sys.exit(f"unshare: {os.strerror(ctypes.get_errno())}")
     if clock_ahead:
-        Path("/proc/self/timens_offsets").write_text(f"monotonic {clock_ahead} 0")
+        Path("/proc/self/timens_offsets").write_text(f"monotonic {clock_ahead} 0", encoding="utf-8")
     mount = "mount --make-rprivate / && mount -t tmpfs -o mode=755 tmpfs /run"
     if "RUNTIME_DIRECTORY" in os.environ:  # Quorum devices use it instead of /run.
         mount += ' && mkdir -p "$RUNTIME_DIRECTORY" && mount -t tmpfs -o mode=755 tmpfs "$RUNTIME_DIRECTORY"'

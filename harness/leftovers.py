@@ -82,6 +82,6 @@ def _start_time(pid: int) -> int | None:
     with contextlib.suppress(FileNotFoundError, ProcessLookupError):
         # The command name is in parentheses, and may itself contain spaces and parentheses. So we count
         # fields from the last ")".
-        state, *fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+        state, *fields = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rpartition(")")[2].split()
         return None if state in "ZX" else int(fields[18])
     return None

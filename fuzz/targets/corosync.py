@@ -339,7 +339,7 @@ def end_of_log(daemon: Daemon, lines: int = 15) -> str:
 
 def limit_memory(pid: int) -> None:
     """Protect the machine by capping the daemon's memory growth and disabling core dumps."""
-    pages = int(Path(f"/proc/{pid}/statm").read_text().split()[0])
+    pages = int(Path(f"/proc/{pid}/statm").read_text(encoding="utf-8").split()[0])
     limit = pages * resource.getpagesize() + MAX_EXTRA_MEMORY
     resource.prlimit(pid, resource.RLIMIT_AS, (limit, limit))
     resource.prlimit(pid, resource.RLIMIT_CORE, (0, 0))

@@ -151,5 +151,5 @@ def _maps_all_users() -> bool:
 @delays_fork
 def proc_text(path: str) -> str:
     """Return the contents of a file in /proc, or raise `OSError` if the file can't be read."""
-    with open(path, errors="replace") as file:
+    with open(path, encoding="utf-8", errors="replace") as file:
         return file.read()

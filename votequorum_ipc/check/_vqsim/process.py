@@ -54,7 +54,7 @@ def vqsim_command(config: ClusterConfig, directory: Path) -> list[str]:
         lines += ["node {", f"nodeid: {node.nodeid}", f"quorum_votes: {node.votes}", "}"]
     lines.append("}")
     lines += quorum_lines(config)
-    (directory / "corosync.conf").write_text("\n".join(lines) + "\n")
+    (directory / "corosync.conf").write_text("\n".join(lines) + "\n", encoding="utf-8")
     return [*_unshare_command(), "sh", "-c", _START_SCRIPT, "sh", str(directory)]
 
 
@@ -67,7 +67,7 @@ def run_vqsim(config: ClusterConfig, commands: Iterable[str], idle_time: float) 
         log = Path(directory, "log")
         argv = vqsim_command(config, Path(directory))
         with (
-            log.open("w") as output,
+            log.open("wb") as output,
             subprocess.Popen(argv, bufsize=0, stdin=subprocess.PIPE, stdout=output, stderr=output) as vqsim,
         ):
             assert vqsim.stdin is not None
@@ -81,7 +81,7 @@ def run_vqsim(config: ClusterConfig, commands: Iterable[str], idle_time: float) 
                 pass  # vqsim's output explains what went wrong, and the caller will print it.
             finally:
                 vqsim.kill()
-        return log.read_text(errors="replace")
+        return log.read_text(encoding="utf-8", errors="replace")
 
 
 def _wait_until_idle(log: Path, idle_time: float) -> None:

@@ -38,7 +38,7 @@ def dissector(header_size: int) -> Iterator[str]:
             entry = ", ".join([f'"{layout.name}"', *_lua_fields(layout)])
             yield f'  ["{service} {layout.kind.value} {layout.id}"] = {{{entry}}},'
     yield "}"
-    yield files(__package__).joinpath("wireshark.lua").read_text()
+    yield files(__package__).joinpath("wireshark.lua").read_text(encoding="utf-8")
 
 
 def _lua_fields(layout: Layout) -> Iterator[str]:

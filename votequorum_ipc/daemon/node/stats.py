@@ -220,7 +220,11 @@ class NodeStatistics:
 
 def _client_values(client: ServerConnection) -> dict[str, Any]:
     try:
-        name = Path(f"/proc/{client.credentials.pid}/comm").read_text(errors="replace").rstrip("\n")
+        name = (
+            Path(f"/proc/{client.credentials.pid}/comm")
+            .read_text(encoding="utf-8", errors="replace")
+            .rstrip("\n")
+        )
     except OSError:
         name = ""  # The process has exited or is not visible.
     return {"procname": name, **client.counts}
