@@ -46,7 +46,9 @@ def commands(page: Path) -> Iterator[list[str]]:
     """Yield the arguments of each simple command on a page. In scripts, skip programs that we can't check."""
     for language, text in all_blocks(page.read_text()):
         if language == "sh":
-            words = (words for line in text.splitlines() for words in _simple_commands(line))
+            # Another program's quoted argument may span lines, which can't be parsed one by one.
+            lines = [line for line in text.splitlines() if any(program in line for program in CHECKS)]
+            words = (words for line in lines for words in _simple_commands(line))
             yield from (each for each in words if Path(each[0]).name in CHECKS)
         elif language == "console":
             prompt = text[:2]
