@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import re
 from collections import Counter
+from functools import partial
 from typing import Final
 
 from .hypothesis_internals import edit_report, format_case, storage_path
@@ -17,6 +18,9 @@ _ARGUMENT: Final = re.compile(
 )
 """Matches an argument of the test function in hypothesis's report. Its further lines are indented more."""
 
+_DRAW: Final = re.compile(r"\A(Draw \d+(?: \([^\n]*?\))?: )(.*)", re.DOTALL)
+"""Matches the note for a value from `st.data()`, which may have a label."""
+
 
 def describe_case(case: object) -> str:
     """Return a short Python expression for a case."""
@@ -25,15 +29,16 @@ def describe_case(case: object) -> str:
 
 
 def shorten_report(case: object) -> None:
-    """Shorten the arguments in the report that hypothesis is preparing for the running case."""
+    """Shorten the values in the report that hypothesis is preparing for the running case."""
 
-    def shorten(argument: re.Match[str]) -> str:
-        name, source = argument.groups()
-        if expression := _stored(source, case, separator=","):
+    def shorten(value: re.Match[str], separator: str = "") -> str:
+        name, source = value.groups()
+        if expression := _stored(source, case, separator):
             return name + expression
-        return argument[0]
+        return value[0]
 
-    edit_report(lambda text: _ARGUMENT.sub(shorten, text))
+    edit_report(partial(_ARGUMENT.sub, partial(shorten, separator=",")))
+    edit_report(partial(_DRAW.sub, shorten))
 
 
 def _stored(source: str, case: object, separator: str = "") -> str | None:
