@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import re
+import warnings
 from collections import Counter
 from functools import partial
 from typing import Final
@@ -26,6 +27,11 @@ def describe_case(case: object) -> str:
     """Return a short Python expression for a case."""
     source = format_case(case)
     return _stored(source, case) or source
+
+
+def allow_long_cases() -> None:
+    """Silence hypothesis's warning about a long case. With `-W error`, that would hide the failure."""
+    warnings.filterwarnings("ignore", "Generating overly large repr")
 
 
 def shorten_report(case: object) -> None:
