@@ -41,6 +41,22 @@ stand_in: str | None = None
 """Overrides the default address. Set by `votequorum_ipc.testing.in_place_of_corosync`."""
 
 
+class InheritedStandIn:
+    """Copies `stand_in` to the process that unpickles it.
+
+    This is not in `testing`, because that process would have to import trio and the simulator.
+    """
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return _inherit_stand_in, (stand_in,)
+
+
+def _inherit_stand_in(address: str | None) -> InheritedStandIn:
+    global stand_in
+    stand_in = address
+    return InheritedStandIn()
+
+
 def abstract(name: str) -> bytes:
     """Return the address of an abstract socket as libqb builds it: a NUL and the name, padded to 108 bytes.
 
