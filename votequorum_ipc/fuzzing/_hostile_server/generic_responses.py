@@ -14,7 +14,8 @@ from ...strategies.actions import Changes
 from ...strategies.c_libraries import OPAQUE_FIELDS
 from ...strategies.services import is_built_in
 from ...strategies.values import is_registered, named_fields
-from ...wire import Kind, Layout, ServiceMessages, identify, message_id
+from ...types import QuorumType
+from ...wire import Kind, Layout, ServiceMessages, identify, message_id, quorum
 from ...wire.fields import accepts
 from ...wire.header import CS_OK, RESPONSE_HEADER
 from ...wire.setup import REFUSAL
@@ -120,7 +121,11 @@ class Responder:
                 self._request_fields.update(zip(request.fields, request.decode(data), strict=True))
 
     def _zeros(self, layout: Layout, error: int) -> Outgoing:
-        return Outgoing(self._service, layout, zeros(layout, error, self._serial_number))
+        response = Outgoing(self._service, layout, zeros(layout, error, self._serial_number))
+        if layout in (quorum.GETTYPE_RESPONSE, quorum.MODEL_GETTYPE_RESPONSE):
+            # A client would refuse a server without a quorum provider, and never reach the script's faults.
+            return response.changed({"quorum_type": int(QuorumType.SET)})
+        return response
 
     def _healthy_response(self, layout: Layout) -> Outgoing:
         try:
