@@ -163,13 +163,15 @@ async def test_flow_control_refuses_request(manual_server, connection, call):
 
 
 @pytest.mark.parametrize(
-    ("is_lost", "pid_is_known", "delay"), [(True, True, 0.03), (True, False, 0), (False, True, 0)]
+    ("is_lost", "server", "delay"),
+    [(True, "parent", 0.03), (True, "unknown", 0), (True, "this process", 0), (False, "parent", 0)],
 )
 async def test_close_waits_briefly_for_exit(
-    manual_server, fake_sender, autojump_clock, is_lost, pid_is_known, delay
+    manual_server, fake_sender, autojump_clock, is_lost, server, delay
 ):
-    """The server is this process, so it never exits. Several steps of closing share one delay."""
-    fake_sender(pid=os.getpid() if pid_is_known else 0)
+    """The server never exits. Several steps of closing share one delay."""
+    pids = {"parent": os.getppid(), "unknown": 0, "this process": os.getpid()}
+    fake_sender(pid=pids[server])
     async with await manual_server.connect() as connection:
         if is_lost:
             manual_server.socket.close()

@@ -39,6 +39,9 @@ class Resources:
             return True
         return _has_exited(pid)
 
+    def server_is_this_process(self) -> bool:
+        return self.setup.server.pid == os.getpid()
+
     def release(self, *, is_lost: bool) -> None:
         """Disconnect and release everything. `is_lost` says whether the connection had broken."""
         server_gone = is_lost and self.server_is_dead()
