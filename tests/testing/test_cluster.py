@@ -10,6 +10,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from votequorum_ipc import BadHandle, DispatchFlags, Library, QuorumState, watch_quorum
 from votequorum_ipc.cluster import ClusterConfig, ConfigurationError
+from votequorum_ipc.ipc.resources import Resources
 from votequorum_ipc.testing import DeviceConfig, Latency, configuration, simulated_cluster
 from votequorum_ipc.testing.cluster import QuorumOptions
 
@@ -96,10 +97,12 @@ async def test_watcher_notices_kill_under_stopped_clock(mock_clock):
         assert (await anext(views)).state is QuorumState.UNKNOWN
 
 
-async def test_closing_waits_for_exit_if_clock_jumps(autojump_clock):
+@pytest.mark.parametrize(("is_this_process", "seconds"), [(False, 0.03), (True, 0)])
+async def test_closing_waits_for_exit_if_clock_jumps(autojump_clock, monkeypatch, is_this_process, seconds):
+    monkeypatch.setattr(Resources, "server_is_this_process", lambda _: is_this_process)
     async with simulated_cluster() as cluster, cluster.connect(1):
         cluster.kill(1)
-    assert trio.current_time() == pytest.approx(0.03)
+    assert trio.current_time() == pytest.approx(seconds)
 
 
 @pytest.mark.parametrize("flags", [DispatchFlags.BLOCKING, DispatchFlags.ONE])
