@@ -86,13 +86,14 @@ class Machine:
         (self._kernel / "apt.conf").write_text(_APT.format(self._kernel, self._cell.arch))
         self._apt("apt-get", "update")
         depends = self._apt("apt-cache", "depends", self._cell.kernel)
-        if not (newest := re.search(r"Depends: (linux-image-\S+)", depends)):
+        if not (newest := re.search(r"Depends: linux-image-(\S+)", depends)):
             raise SetupError(f"package {self._cell.kernel} not found in {self._cell.suite}")
-        self._apt("apt-get", "download", newest[1])
+        binary_package = f"linux-binary-{newest[1]}"  # The image's package only has dependencies.
+        self._apt("apt-get", "download", binary_package)
         for package in self._kernel.glob("*.deb"):
             subprocess.run(["dpkg-deb", "--extract", str(package), str(self._kernel)], check=True)
         if not self._images():
-            raise SetupError(f"{newest[1]} contains no kernel image")
+            raise SetupError(f"{binary_package} contains no kernel image")
 
     def command(
         self, argv: Sequence[str], binds: Mapping[Path, str], environment: Mapping[str, str], report: Path
@@ -120,7 +121,7 @@ class Machine:
 
     def _images(self) -> list[Path]:
         # On POWER, the kernel is not compressed, and is named vmlinux.
-        return sorted(self._kernel.glob("boot/vmlinu[xz]-*"))
+        return sorted(self._kernel.glob("usr/lib/modules/*/vmlinu[xz]"))
 
     def _apt(self, *command: str) -> str:
         # apt's sandbox user has no write access to the download directory.
