@@ -120,8 +120,7 @@ class Machine:
         return [model.program, *options]
 
     def _images(self) -> list[Path]:
-        # On POWER, the kernel is not compressed, and is named vmlinux.
-        return sorted(self._kernel.glob("usr/lib/modules/*/vmlinu[xz]"))
+        return sorted(self._kernel.glob("usr/lib/modules/*/vmlinuz"))
 
     def _apt(self, *command: str) -> str:
         # apt's sandbox user has no write access to the download directory.

@@ -76,11 +76,9 @@ def test_missing_emulator_is_named(
     assert remedy not in missing(select_cells([name]), None)
 
 
-@pytest.mark.parametrize(("name", "image"), [("s390x", "vmlinuz-6.1"), ("ppc64le", "vmlinux-6.1")])
-def test_machine_boots_cached_kernel(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, name: str, image: str
-) -> None:
-    kernel = tmp_path / f"{name}.kernel/boot" / image
+@pytest.mark.parametrize("name", ["s390x", "ppc64le"])
+def test_machine_boots_cached_kernel(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, name: str) -> None:
+    kernel = tmp_path / f"{name}.kernel/usr/lib/modules/7.2/vmlinuz"
     kernel.parent.mkdir(parents=True)
     kernel.touch()
     # Packing the initramfs needs root and a chroot.
