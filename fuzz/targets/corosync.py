@@ -73,7 +73,8 @@ CASES_PER_DAEMON: Final = 100
 UNREPEATED: Final = "unrepeated.txt"
 """The file for failures that could not be reproduced."""
 
-_SANITIZER: Final = re.compile(r"^.*(ERROR: \w+Sanitizer|runtime error): ", re.MULTILINE)
+# hypothesis would generate matches of a raw literal, and corosync may log them.
+_SANITIZER: Final = re.compile("^.*(ERROR: \\w+Sanitizer|runtime error): ", re.MULTILINE)
 _REQUESTED_SHUTDOWN: Final = re.compile(r"was shut down by sysadmin|Killed by node")
 
 
