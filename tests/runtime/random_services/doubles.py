@@ -17,6 +17,7 @@ from votequorum_ipc._running.permit import Permission
 from votequorum_ipc._runtime.backend import checkpoint_after_close
 from votequorum_ipc._util.kernel import boottime
 from votequorum_ipc.qdevice import run as qdevice_run
+from votequorum_ipc.qdevice.voter import Sent
 
 LIFETIME: Final = 1000.0
 """How long the function of `run_while_quorate` serves if nothing stops it, in seconds."""
@@ -84,9 +85,6 @@ class ScriptedCluster:
     """Stands in for both a `Permit` and a `QuorumDevice`."""
 
     name = "device"
-    _rival_reason = ""
-    _is_holding_back = False
-    _schedule = types.SimpleNamespace(capped=float)
 
     def __init__(self) -> None:
         self._is_quorate = True
@@ -139,5 +137,6 @@ class ScriptedCluster:
     async def changed(self) -> None:
         await self._has_news.wait()
 
-    async def cast(self, vote: bool, view: object) -> None:
+    async def _cast(self, vote: bool, view: object) -> Sent:
         await asyncio.sleep(0)
+        return Sent()
