@@ -87,7 +87,8 @@ class ShutdownNotification:
     """A client has requested a shutdown of this node (cfg event 10). Reply with `Cfg.replyto_shutdown`.
 
     Attributes:
-        flags: The `ShutdownFlags` value that the client passed when it requested the shutdown.
+        flags: The `ShutdownFlags` value that the client passed when it requested the shutdown. An unknown
+            value is a plain `int`.
         timed_out: True if the shutdown was aborted because a client did not reply in time. In that case, you
             don't need to reply to this notification. corosync only reports the timeout to clients that have
             requested a shutdown themselves.
