@@ -6,14 +6,17 @@ All keys are always present. Values that do not apply are null.
   alone.
 - `rules`, `ignored`, `warnings`, `not_looked_at`: lists of sentences that describe the effective rules, the
   settings that votequorum ignores, likely mistakes, and what was not checked.
-- `before_upgrade`: the changes that you must make before upgrading past corosync 3.1.10, or an empty string.
+- `before_upgrade`: the changes that you must make before upgrading to corosync 3.2.0, or an empty string.
 - `device`: the assumed behavior of the quorum device.
 - `failures`: a list of simultaneous failures and their outcomes. Each entry has these keys:
 
   - `nodes`: the nodes that fail.
   - `device`: whether the quorum device fails.
   - `cut_off`: true if the nodes are isolated from the network, or false if they crash.
-  - `goes_on`: the nodes that stay quorate, unless corosync-qdevice's timeouts interrupt their quorum.
+  - `goes_on`: the nodes that are quorate afterwards.
+  - `interruption`: for how many seconds those nodes can lose quorum until the device's vote arrives, or null
+    if they keep it. This is the maximum for corosync-qnetd, and the minimum for an exclusive device's
+    takeover.
   - `alike`: the number of equivalent sets of nodes, including this set.
 
 - `fatal_sets`: the minimal sets of failures that cause loss of quorum, in the same format as `failures`.
@@ -59,20 +62,23 @@ from __future__ import annotations
 from typing import Any
 
 from ._advice.availability import Availability
+from ._configuration.quorum_calculator import HealthyCluster
+from ._verdicts.interruptions import interruption
 from .failures import Failure
-from .report import Remedy, Report, Verdict
+from .report import Remedy, Report, Verdict, healthy_cluster
 from .scenario import Story, StoryStep
 
 
 def report_json(report: Report) -> dict[str, Any]:
+    cluster = healthy_cluster(report)
     return {
         "exit_code": report.exit_code,
         "summary": report.summary,
         "rules": list(report.in_words),
         "ignored": list(report.ignored),
         "device": report.device,
-        "failures": list(map(_failure_json, report.failures)),
-        "fatal_sets": list(map(_failure_json, report.fatal_sets)),
+        "failures": [_failure_json(cluster, failure) for failure in report.failures],
+        "fatal_sets": [_failure_json(cluster, failure) for failure in report.fatal_sets],
         "cold_start": list(map(list, report.cold_start)),
         "verdicts": list(map(verdict_json, report.verdicts)),
         "effort": {
@@ -112,12 +118,13 @@ def verdict_json(verdict: Verdict) -> dict[str, Any]:
     }
 
 
-def _failure_json(failure: Failure) -> dict[str, Any]:
+def _failure_json(cluster: HealthyCluster, failure: Failure) -> dict[str, Any]:
     return {
         "nodes": list(failure.nodeids),
         "device": failure.device,
         "cut_off": failure.cut_off,
         "goes_on": list(failure.goes_on),
+        "interruption": interruption(cluster, failure) or None,
         "alike": failure.alike,
     }
 
