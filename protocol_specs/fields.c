@@ -394,7 +394,11 @@ static void cpg(void) {
     }
     MESSAGE("membership response", res_lib_cpg_membership_get) {
         NUMBER(member_count);
-        cpg_addresses("member_list", m->member_list, m->member_count);
+        /* corosync leaves each entry's reason uninitialized. */
+        printf("member_list = [");
+        for (size_t i = 0; i < m->member_count; i++)
+            printf("{ nodeid = %u, pid = %u }, ", m->member_list[i].nodeid, m->member_list[i].pid);
+        puts("]");
     }
     MESSAGE("local_get response", res_lib_cpg_local_get) {
         NUMBER(local_nodeid);

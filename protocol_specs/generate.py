@@ -34,7 +34,7 @@ from votequorum_ipc._addresses import KNOWN_SERVICES
 from votequorum_ipc.errors import CsErrorCode, error_from_errno
 from votequorum_ipc.types import PROCESSOR_COUNT_MAX
 from votequorum_ipc.wire import SERVICES, Kind, Layout, cfg, cpg
-from votequorum_ipc.wire.fields import CharArray
+from votequorum_ipc.wire.fields import CharArray, padded
 from votequorum_ipc.wire.header import REQUEST_HEADER, RESPONSE_HEADER
 from votequorum_ipc.wire.parts import dump, parts
 
@@ -55,10 +55,13 @@ _HEADERS: Final = {
     Kind.EVENT: c.Struct(*RESPONSE_HEADER),
 }
 
+_MEMBER: Final = c.Struct(*padded("nodeid" / c.Int32un), *padded("pid" / c.Int32un), c.Padding(8))
+"""An entry of cpg's membership response, without its uninitialized `reason`."""
+
 _PARTLY_USED: Final = {
     ("cpg", "membership response"): c.Struct(
         *cpg.MEMBERSHIP_RESPONSE.construct.subcons[:-1],
-        "member_list" / c.Array(c.this.member_count, cpg.ADDRESS),
+        "member_list" / c.Array(c.this.member_count, _MEMBER),
         c.Padding((PROCESSOR_COUNT_MAX - c.this.member_count) * cpg.ADDRESS.sizeof()),
     ),
     ("cfg", "ringstatusget response"): c.Struct(

@@ -32,7 +32,8 @@ def decoded_fields(service, frame):
     if "link_status" in fields:
         fields.link_status = cfg.LINK_STATUS[cfg.MAX_LINKS].parse(fields.link_status)
     if "member_count" in fields:
-        fields.member_list = cpg.ADDRESS[fields.member_count].parse(fields.member_list)
+        members = cpg.ADDRESS[fields.member_count].parse(fields.member_list)
+        fields.member_list = [{"nodeid": member.nodeid, "pid": member.pid} for member in members]
     if "interfaces" in fields:
         fields.interfaces = used_interfaces(fields.interfaces, fields.interface_count)
     return plain(fields)
