@@ -120,12 +120,11 @@ def _layout_details(service: str, message: str) -> tuple[c.Struct, list[str], Ki
             None,
         )
     layout = _layout(service, message)
-    since = f" Added in corosync {layout.since}." if layout.since[:1].isdigit() else ""
-    newer = " Added after corosync 3.1.10." if layout.since.startswith("after") else ""
+    since = f" Added in corosync {layout.since}." if layout.since else ""
     size = size_formula(layout.construct)
     return (
         layout.construct,
-        [f"`struct {layout.c_name}`, id {layout.id}, {size} bytes.{since}{newer}", ""],
+        [f"`struct {layout.c_name}`, id {layout.id}, {size} bytes.{since}", ""],
         layout.kind,
     )
 
@@ -231,8 +230,6 @@ def can_be_recorded(layout: Layout) -> bool:
     """Return whether the release of corosync that the frames are recorded with has this message."""
     if not layout.since:
         return True
-    if layout.since.startswith("after"):
-        return False
     release = tuple(int(number) for number in layout.since.split("."))
     return release <= _RECORDED_RELEASE
 

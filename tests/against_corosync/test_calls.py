@@ -147,9 +147,9 @@ async def test_qdevice_extra_info_needs_newer_corosync(both: tuple[Votequorum, C
     ours, _ = both
     if knows_extra_info():
         pytest.skip("the test needs a corosync without qdevice extra info (3.1.10 or older)")
-    with pytest.raises(InvalidParam, match=r"corosync newer than 3\.1\.10"):
+    with pytest.raises(InvalidParam, match=r"corosync 3\.2\.0 or later"):
         await ours.qdevice_set_extra_info(b"data")
-    with pytest.raises(InvalidParam, match=r"corosync newer than 3\.1\.10"):
+    with pytest.raises(InvalidParam, match=r"corosync 3\.2\.0 or later"):
         await ours.qdevice_get_extra_info(1)
     assert (await ours.getinfo()).node_id == 1
 
@@ -159,7 +159,7 @@ async def test_qdevice_extra_info_needs_newer_corosync(both: tuple[Votequorum, C
 async def test_qdevice_extra_info_can_be_read_back(both: tuple[Votequorum, CVotequorum], data: bytes) -> None:
     ours, _ = both
     if not knows_extra_info():
-        pytest.skip("qdevice extra info requires a corosync newer than 3.1.10")
+        pytest.skip("qdevice extra info requires corosync 3.2.0 or later")
     await ours.qdevice_register("device")
     await ours.qdevice_set_extra_info(data)
     assert await ours.qdevice_get_extra_info(1) == data

@@ -100,7 +100,7 @@ def test_missing_markers_are_shown(service: str, document: str, monkeypatch: pyt
 
 @pytest.mark.parametrize(
     ("since", "is_required"),
-    [("", True), ("3.1.7", True), ("3.1.10", False), ("3.2.0", False), ("after 3.1.10", False)],
+    [("", True), ("3.1.7", True), ("3.1.10", False), ("3.2.0", False)],
 )
 def test_frame_required_if_recordable(since: str, is_required: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     dummy = ServiceMessages("dummy").request("dummy", 99, since=since)

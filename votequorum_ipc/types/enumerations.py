@@ -63,7 +63,7 @@ class InfoFlags(OpenFlag):
         QDEVICE_ALIVE: That device has polled within its timeout.
         QDEVICE_CAST_VOTE: That device casts its vote.
         QDEVICE_MASTER_WINS: That device has enabled `Votequorum.qdevice_master_wins`.
-        QDEVICE_HAS_EXTRA_INFO: That device has set extra info (corosync newer than 3.1.10).
+        QDEVICE_HAS_EXTRA_INFO: That device has set extra info (corosync 3.2.0 or later).
     """
 
     TWONODE = 1

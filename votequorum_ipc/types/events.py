@@ -62,7 +62,7 @@ class ExpectedVotesNotification:
 
 @dataclass(frozen=True, slots=True)
 class QdeviceExtraInfoNotification:
-    """A node's quorum device changed its extra info (votequorum event 7, added after corosync 3.1.10).
+    """A node's quorum device changed its extra info (votequorum event 7, added in corosync 3.2.0).
 
     Attributes:
         context: The value that was passed to `trackstart`.

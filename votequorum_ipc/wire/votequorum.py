@@ -17,7 +17,6 @@ from .layout import FuzzHints, ServiceMessages
 MESSAGES = ServiceMessages("votequorum")
 
 _NAME = CharArray(QDEVICE_MAX_NAME_LEN)
-_NEWER = "after 3.1.10"
 _MAX_NODE_LIST_ENTRIES = PROCESSOR_COUNT_MAX + 2
 """The capacity of the node table in votequorum.c. It holds the quorum device and every node seen so far."""
 
@@ -83,7 +82,7 @@ QDEVICE_SET_EXTRA_INFO = MESSAGES.request(
     "extra_info" / BytesOf("ei_size", most=QDEVICE_EXTRA_INFO_MAXSIZE),
     c.Padding(4),
     c_name="req_lib_votequorum_set_qdevice_extra_info",
-    since=_NEWER,
+    since="3.2.0",
 )
 
 QDEVICE_GET_EXTRA_INFO = MESSAGES.request(
@@ -91,7 +90,7 @@ QDEVICE_GET_EXTRA_INFO = MESSAGES.request(
     11,
     *padded("nodeid" / c.Int32un),
     c_name="req_lib_votequorum_get_qdevice_extra_info",
-    since=_NEWER,
+    since="3.2.0",
 )
 QDEVICE_GET_EXTRA_INFO_RESPONSE = MESSAGES.response(
     "qdevice_get_extra_info",
@@ -100,7 +99,7 @@ QDEVICE_GET_EXTRA_INFO_RESPONSE = MESSAGES.response(
     "extra_info" / BytesOf("ei_size", most=QDEVICE_EXTRA_INFO_MAXSIZE),
     c.Padding(4),
     c_name="res_lib_votequorum_get_qdevice_extra_info",
-    since=_NEWER,
+    since="3.2.0",
 )
 
 QUORUM_NOTIFICATION = MESSAGES.event(
@@ -132,7 +131,7 @@ QDEVICE_EXTRA_INFO_NOTIFICATION = MESSAGES.event(
     *padded("nodeid" / c.Int32un),
     *padded("ei_size" / CountOf(c.Int32un, "extra_info")),
     "extra_info" / BytesOf("ei_size", most=QDEVICE_EXTRA_INFO_MAXSIZE),
-    since=_NEWER,
+    since="3.2.0",
 )
 
 MESSAGES.fuzz_hints = FuzzHints(probe=GETINFO.encode(nodeid=0))

@@ -19,7 +19,7 @@ REFERENCE: Final[Release] = (3, 1, 7)
 _LATEST: Final[Release] = (3, 1, 10)
 
 MAIN: Final[Release] = (3, 2)
-"""A placeholder version number for corosync's main branch and any release after 3.1.10."""
+"""corosync 3.2.0. Its rules also apply to later releases, and to corosync's main branch."""
 
 NO_BREAK_SPACE: Final[Release] = (3, 1, 8)
 """The first release that treats the byte 0xA0 as whitespace."""
