@@ -11,7 +11,7 @@ U32, U64 = ctypes.c_uint32, ctypes.c_uint64
 
 
 def knows_extra_info() -> bool:
-    """Whether this release has the calls for a device's extra info, which are newer than corosync 3.1.10."""
+    """Whether this release has the calls for a device's extra info, which were added in corosync 3.2.0."""
     return hasattr(load("votequorum"), "votequorum_set_qdevice_extra_info")
 
 
