@@ -12,7 +12,7 @@ from harness.waiting import DEADLINE
 from tests.support import trio_run_with_offset
 from votequorum_ipc import Timeout
 from votequorum_ipc._runtime.backend import steady_time
-from votequorum_ipc.qdevice import Lease, QuorumDevice, View, device, lease, voter
+from votequorum_ipc.qdevice import Lease, QuorumDevice, View, lease, voter
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster_in_thread
 from votequorum_ipc.types import RingId
 
@@ -22,7 +22,6 @@ LONG = 10_000.0
 @pytest.fixture(autouse=True)
 def busy_machine_is_allowed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(lease, "MAX_VOTE_AGE", LONG)
-    monkeypatch.setattr(device, "MAX_VOTE_AGE", LONG)
     monkeypatch.setattr(voter, "MAX_VOTE_AGE", LONG)
 
 
@@ -73,8 +72,7 @@ def test_late_vote_in_later_run_is_not_sent(
     registered: QuorumDevice, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     view = trio_run_with_offset(0, registered.next_view)
-    for module in (device, voter):
-        monkeypatch.setattr(module, "steady_time", lambda: steady_time() + 2 * LONG)
+    monkeypatch.setattr(voter, "steady_time", lambda: steady_time() + 2 * LONG)
     with pytest.raises(Timeout, match="missed its deadline"):
         trio_run_with_offset(-10 * LONG, registered.cast, True, dataclasses.replace(view))
 
