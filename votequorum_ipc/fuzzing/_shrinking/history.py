@@ -23,10 +23,13 @@ from . import runs
 from .runs import Outcome, Run, Trial
 
 CRASH_ATTEMPTS: Final = 6
-"""How often a case must pass if it has crashed before, or may be a counterexample of an earlier test."""
+"""How often a case must pass if it has crashed before."""
 
 MAX_ATTEMPTS: Final = 40
-"""A crash that doesn't recur in this many runs is too rare to be shrunk."""
+"""A crash that doesn't recur in this many runs is too rare to be shrunk.
+
+A counterexample of an earlier test gets as many, because we don't know how rare its crash was.
+"""
 
 _MIN_TIMEOUT: Final = 0.3
 _SLOWDOWN: Final = 1.25
@@ -52,6 +55,8 @@ class _Known:
     grace: float
     is_in_time: bool = False
     has_crashed: bool = False
+    is_kept: bool = False
+    """Whether it may have crashed in an earlier test."""
     hang: Outcome | None = None
 
 
@@ -69,7 +74,7 @@ class History:
 
     def keep(self, key: Key, *, may_crash: bool) -> None:
         """Give a stored counterexample the patience that it had when it was reported."""
-        self._cases[key.position, key.case] = _Known(runs.LONG_GRACE, has_crashed=may_crash)
+        self._cases[key.position, key.case] = _Known(runs.LONG_GRACE, is_kept=may_crash)
 
     def failure(self, key: Key) -> Outcome | None:
         """Return the latest failure with these choices."""
@@ -77,7 +82,7 @@ class History:
 
     @property
     def is_crash_rare(self) -> bool:
-        """Whether a counterexample could pass all the attempts that a later test gives it."""
+        """Whether a crash has needed so many attempts that a later test could miss it."""
         return self._runs_per_crash > CRASH_ATTEMPTS
 
     def run(self, key: Key, trial: Trial, *, is_shrinking: bool, is_overdue: Callable[[], bool]) -> Outcome:
@@ -126,6 +131,8 @@ class History:
         return self._cases.setdefault((key.position, key.case), _Known(grace))
 
     def _attempts(self, known: _Known) -> int:
+        if known.is_kept:
+            return MAX_ATTEMPTS
         attempts = min(2 * self._runs_per_crash - 1, MAX_ATTEMPTS)
         if known.has_crashed:
             return max(attempts, CRASH_ATTEMPTS)
@@ -136,6 +143,7 @@ class History:
         if outcome.error is not None:
             self._failures[key] = outcome
             known.grace = runs.LONG_GRACE
+            known.is_kept = False
             known.has_crashed = not outcome.timed_out
         if outcome.timed_out:
             known.hang = outcome
