@@ -155,6 +155,13 @@ static int32_t poll_del(int32_t fd)
 	return qb_loop_poll_del(loop, fd);
 }
 
+/* LeakSanitizer only checks a program that exits normally. */
+static int32_t on_sigterm(int32_t number, void *data)
+{
+	qb_loop_stop(loop);
+	return 0;
+}
+
 int main(int argc, char **argv)
 {
 	struct qb_ipcs_service_handlers handlers = {
@@ -169,6 +176,7 @@ int main(int argc, char **argv)
 		return 2;
 	selected_bug = argv[3];
 	loop = qb_loop_create();
+	qb_loop_signal_add(loop, QB_LOOP_HIGH, SIGTERM, NULL, on_sigterm, NULL);
 	service = qb_ipcs_create(argv[1], 0, strcmp(argv[2], "shm") == 0 ? QB_IPC_SHM : QB_IPC_SOCKET, &handlers);
 	qb_ipcs_poll_handlers_set(service, &polling);
 	if (qb_ipcs_run(service) != 0)
