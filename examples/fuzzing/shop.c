@@ -1,6 +1,7 @@
 /* A small libqb service with one bug, for docs/testing/fuzz-a-service.md. It listens at the abstract socket "shop". */
 #include <qb/qbipcs.h>
 #include <qb/qbloop.h>
+#include <signal.h>
 #include <string.h>
 
 enum { ORDER = 1 };
@@ -70,6 +71,13 @@ static int32_t poll_del(int32_t fd)
 	return qb_loop_poll_del(loop, fd);
 }
 
+/* LeakSanitizer only checks a program that exits normally. */
+static int32_t on_sigterm(int32_t number, void *data)
+{
+	qb_loop_stop(loop);
+	return 0;
+}
+
 int main(int argc, char **argv)
 {
 	struct qb_ipcs_service_handlers handlers = {.msg_process = on_request};
@@ -77,6 +85,7 @@ int main(int argc, char **argv)
 	qb_ipcs_service_t *service;
 
 	loop = qb_loop_create();
+	qb_loop_signal_add(loop, QB_LOOP_HIGH, SIGTERM, NULL, on_sigterm, NULL);
 	service = qb_ipcs_create(argc > 1 ? argv[1] : "shop", 0, QB_IPC_SHM, &handlers);
 	qb_ipcs_poll_handlers_set(service, &polling);
 	if (qb_ipcs_run(service) != 0)
