@@ -24,6 +24,6 @@ def test_examples_do_not_redefine_the_name_path() -> None:
     guides = ["fuzz-a-parser", "fuzz-a-server", "fuzz-a-client", "counterexamples"]
     page = "".join((ROOT / "docs" / "testing" / f"{name}.md").read_text() for name in guides)
     names: dict[str, Any] = {"Path": Path}
-    exec("\n".join(re.findall(r"^from .*", page, re.M)), names)
+    exec("\n".join(re.findall(r"^from \S+ import .*", page, re.M)), names)
     assert "attacks" in names, "the imports were not found"
     assert names["Path"] is Path
