@@ -13,10 +13,11 @@ All keys are always present. Values that do not apply are null.
   - `nodes`: the nodes that fail.
   - `device`: whether the quorum device fails.
   - `cut_off`: true if the nodes are isolated from the network, or false if they crash.
-  - `goes_on`: the nodes that are quorate afterwards.
+  - `goes_on`: the nodes that are quorate afterwards. If an exclusive device can vote for either side of a
+    split, this is the larger side.
   - `interruption`: for how many seconds those nodes can lose quorum until the device's vote arrives, or null
     if they keep it. This is the maximum for corosync-qnetd, and the minimum for an exclusive device's
-    takeover.
+    takeover, counted from the failure.
   - `alike`: the number of equivalent sets of nodes, including this set.
 
 - `fatal_sets`: the minimal sets of failures that cause loss of quorum, in the same format as `failures`.
