@@ -50,6 +50,15 @@ def _offset_of_run() -> trio.lowlevel.RunVar[float | None]:
     return trio.lowlevel.RunVar("clock_offset")
 
 
+@functools.cache
+def shield_observer() -> trio.lowlevel.RunVar[Callable[[trio.CancelScope], None]]:
+    """Return the variable that holds a callback for each of the library's shielded cancel scopes.
+
+    `check_application` cancels those of a killed application, which has the same effect as their timeout.
+    """
+    return trio.lowlevel.RunVar("shield_observer", default=lambda scope: None)
+
+
 def _call[*Args](function: Callable[[*Args], None], /, *args: *Args) -> None:
     function(*args)
 
@@ -110,7 +119,10 @@ class TrioBackend:
         return trio.CancelScope(deadline=trio.current_time() + seconds)
 
     async def shielded(self, function: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        with trio.CancelScope(shield=True):
+        scope = trio.CancelScope(shield=True)
+        observe = shield_observer().get()
+        observe(scope)
+        with scope:
             await function()
 
     async def isolated[Result](self, function: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
