@@ -73,6 +73,34 @@ async def test_corosync_restores_yes_of_dead_device(start_cluster):
 
 
 @pytest.mark.parametrize("old_vote", [True, False])
+async def test_vote_during_sync_is_not_restored(start_cluster, old_vote):
+    """The device casts a yes without a probe in this state. Node 1's silent device prolongs it."""
+    cluster = start_cluster(pair())
+    with cluster[1].namespace():
+        async with QuorumDevice("device", leave_registered=True) as silent:
+            await silent.cast(False)
+    with cluster[2].namespace():
+        async with Votequorum.initialize() as vq:
+            with trio.fail_after(DEADLINE):
+                await vq.trackstart()
+                await next_of(vq, NodelistNotification)
+                await vq.qdevice_register("device")
+                cluster.isolate(2)
+                await next_of(vq, NodelistNotification)
+                cluster.heal()
+                merge = await next_of(vq, NodelistNotification)
+                assert merge.members == (1, 2)
+
+                cluster.isolate(2)
+                await vq.qdevice_poll("device", not old_vote, merge.ring_id)
+                await vq.qdevice_poll("device", old_vote, merge.ring_id)
+                split = await next_of(vq, NodelistNotification)
+                await vq.qdevice_poll("device", not old_vote, split.ring_id)
+                await flush_totem_queue()
+            assert (CAST in (await vq.getinfo()).flags) is not old_vote
+
+
+@pytest.mark.parametrize("old_vote", [True, False])
 async def test_device_corrects_old_vote(start_cluster, old_vote):
     cluster = start_cluster(pair())
 

@@ -692,7 +692,9 @@ class Cluster:
             if previous.stalled:
                 for nodeid in nodeids:
                     self._detector.cancel(nodeid)
-                    self._nodes[nodeid].defer_multicasts()
+                    # totem has a second queue for synchronizations, which it sends first on the new ring.
+                    if not previous.synchronizing:
+                        self._nodes[nodeid].defer_multicasts()
             for delivery in previous.recover(nodeids):
                 self._dispatch(delivery)
 
