@@ -52,10 +52,11 @@ def _offset_of_run() -> trio.lowlevel.RunVar[float | None]:
 
 @functools.cache
 def shield_observer() -> trio.lowlevel.RunVar[Callable[[trio.CancelScope], None]]:
-    """Return the variable that holds a callback for each of the library's shielded cancel scopes.
+    """Return the variable whose callback receives each shielded cancel scope that the library opens.
 
-    `check_application` cancels those of a killed application, which has the same effect as their timeout.
+    `check_application` uses it to remove the shields of a killed application.
     """
+    # Created on first use, because this module must not import trio.
     return trio.lowlevel.RunVar("shield_observer", default=lambda scope: None)
 
 
