@@ -152,7 +152,7 @@ class ModelRun[AnyCluster: Cluster]:
             self._poll(nodeid, device, cast_vote=False)
         # Unlike corosync, vqsim synchronizes again on the same rings.
         for membership in self.cluster._memberships():
-            self.cluster._synchronize(membership)
+            self.cluster._synchronize(membership, backlog=[])
         self._finish_synchronising()
         if device is not None and on and not device.started:
             device.started = device.polling = True

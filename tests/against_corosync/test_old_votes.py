@@ -6,6 +6,7 @@ The device runs on node 2, because an idle ring's token rests on node 1, which c
 from __future__ import annotations
 
 import contextlib
+from dataclasses import replace
 from functools import partial
 
 import pytest
@@ -72,32 +73,48 @@ async def test_corosync_restores_yes_of_dead_device(start_cluster):
             assert (await next_of(vq, QuorumNotification)).quorate
 
 
-@pytest.mark.parametrize("old_vote", [True, False])
-async def test_vote_during_sync_is_not_restored(start_cluster, old_vote):
-    """The device casts a yes without a probe in this state. Node 1's silent device prolongs it."""
-    cluster = start_cluster(pair())
+async def interrupt_sync(cluster, vq):
+    """Isolate node 1 while a synchronization waits for its silent device. Return the broken ring's id."""
     with cluster[1].namespace():
         async with QuorumDevice("device", leave_registered=True) as silent:
             await silent.cast(False)
+    await vq.trackstart()
+    everyone = (await next_of(vq, NodelistNotification)).members
+    cluster.isolate(1)
+    await next_of(vq, NodelistNotification)
+    cluster.heal()
+    while (merge := await next_of(vq, NodelistNotification)).members != everyone:
+        pass
+    cluster.isolate(1)
+    return merge.ring_id
+
+
+@pytest.mark.parametrize("old_vote", [True, False])
+async def test_vote_during_sync_is_not_restored(start_cluster, old_vote):
+    """`TokenGate` relies on this, because it can't probe during a synchronization."""
+    cluster = start_cluster(pair())
     with cluster[2].namespace():
         async with Votequorum.initialize() as vq:
             with trio.fail_after(DEADLINE):
-                await vq.trackstart()
-                await next_of(vq, NodelistNotification)
                 await vq.qdevice_register("device")
-                cluster.isolate(2)
-                await next_of(vq, NodelistNotification)
-                cluster.heal()
-                merge = await next_of(vq, NodelistNotification)
-                assert merge.members == (1, 2)
-
-                cluster.isolate(2)
-                await vq.qdevice_poll("device", not old_vote, merge.ring_id)
-                await vq.qdevice_poll("device", old_vote, merge.ring_id)
+                ring_id = await interrupt_sync(cluster, vq)
+                await vq.qdevice_poll("device", not old_vote, ring_id)
+                await vq.qdevice_poll("device", old_vote, ring_id)
                 split = await next_of(vq, NodelistNotification)
                 await vq.qdevice_poll("device", not old_vote, split.ring_id)
                 await flush_totem_queue()
             assert (CAST in (await vq.getinfo()).flags) is not old_vote
+
+
+async def test_change_during_sync_is_kept(start_cluster):
+    cluster = start_cluster(replace(pair(), nodes=(Node(1), Node(2), Node(3))))
+    with cluster[3].namespace():
+        async with Votequorum.initialize() as vq:
+            with trio.fail_after(DEADLINE):
+                await interrupt_sync(cluster, vq)
+                await vq.setvotes(2, 2)
+                await flush_totem_queue()
+            assert (await vq.getinfo(2)).node_votes == 2
 
 
 @pytest.mark.parametrize("old_vote", [True, False])

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 
 from votequorum_ipc.cluster import Cluster, ClusterConfig, Outputs
-from votequorum_ipc.cluster.membership import Membership
+from votequorum_ipc.cluster.membership import Membership, Packet
 from votequorum_ipc.types import RingId
 
 _TELLING = (
@@ -52,8 +52,8 @@ class WithoutBarrier(Cluster):
         self._starting = None
         return self._take_outputs()
 
-    def _synchronize(self, membership: Membership) -> None:
-        self._sync_init(membership)
+    def _synchronize(self, membership: Membership, backlog: list[Packet]) -> None:
+        self._sync_init(membership, backlog)
         self._undecided.update(membership.members)
         turns = list(membership.members)
         if self._starting is not None:

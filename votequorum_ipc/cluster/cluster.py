@@ -677,14 +677,20 @@ class Cluster:
         ring_id = RingId(members[0], max(disk.ring_seq for disk in disks) + RING_SEQ_STEP)
         for disk in disks:
             disk.ring_seq = ring_id.seq
-        self._recover(members)
+        backlog = self._recover(members)
         membership = Membership(ring_id, members, self.latency)
         for nodeid in members:
             self._membership[nodeid] = membership
-        self._synchronize(membership)
+        self._synchronize(membership, backlog)
 
-    def _recover(self, members: tuple[int, ...]) -> None:
-        """Deliver the remaining messages of the old rings before the new ring forms."""
+    def _recover(self, members: tuple[int, ...]) -> list[Packet]:
+        """Deliver the remaining messages of the old rings before the new ring forms.
+
+        Returns:
+            What the nodes couldn't send during an interrupted synchronization. totem keeps that in a second
+            queue, which precedes the new ring's synchronization. The regular queue follows it.
+        """
+        backlog = []
         for nodeids in self._group_by_ring(members):
             previous = self._membership.get(nodeids[0])
             if previous is None:
@@ -692,11 +698,15 @@ class Cluster:
             if previous.stalled:
                 for nodeid in nodeids:
                     self._detector.cancel(nodeid)
-                    # totem has a second queue for synchronizations, which it sends first on the new ring.
+                    node = self._nodes[nodeid]
                     if not previous.synchronizing:
-                        self._nodes[nodeid].defer_multicasts()
+                        node.defer_multicasts()
+                    elif node.effects.multicasts:
+                        backlog.append(self._new_packet(nodeid, node.effects.multicasts))
+                        node.effects.multicasts.clear()
             for delivery in previous.recover(nodeids):
                 self._dispatch(delivery)
+        return backlog
 
     def _group_by_ring(self, members: tuple[int, ...]) -> Collection[list[int]]:
         """Group nodes by their previous ring."""
@@ -705,13 +715,13 @@ class Cluster:
             rings.setdefault(self._nodes[nodeid].ring_id, []).append(nodeid)
         return rings.values()
 
-    def _synchronize(self, membership: Membership) -> None:
-        self._sync_init(membership)
+    def _synchronize(self, membership: Membership, backlog: list[Packet]) -> None:
+        self._sync_init(membership, backlog)
         for nodeid in membership.members:
             self._nodes[nodeid].sync_process()
         self._settle(membership)
 
-    def _sync_init(self, membership: Membership) -> None:
+    def _sync_init(self, membership: Membership, backlog: list[Packet]) -> None:
         """Run the steps of a membership change that come before votequorum synchronizes.
 
         These steps take no virtual time, because the quorum service sends no messages and we exchange cpg's
@@ -727,6 +737,7 @@ class Cluster:
         processes: list[Process] = []
         for node in nodes:
             node.sync_init(members, membership.ring_id)
+            node.deliver(backlog)
             processes += node.groups.local_processes()
         for node in nodes:
             node.groups.synchronize(transitional[node.nodeid], members, membership.ring_id, processes)
@@ -753,8 +764,11 @@ class Cluster:
         self._settle(membership)
 
     def _send(self, membership: Membership, nodeid: int, multicasts: list[Multicast]) -> None:
+        membership.send(self._new_packet(nodeid, multicasts))
+
+    def _new_packet(self, nodeid: int, multicasts: list[Multicast]) -> Packet:
         self._packet_count += 1
-        membership.send(Packet(self._clock.now, self._packet_count, nodeid, tuple(multicasts)))
+        return Packet(self._clock.now, self._packet_count, nodeid, tuple(multicasts))
 
     def _settle(self, membership: Membership) -> None:
         """Deliver the multicasts that are due, and complete the membership change unless it is blocked."""

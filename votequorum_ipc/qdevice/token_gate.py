@@ -4,8 +4,9 @@ A change that is made while the token is lost waits in totem's queue, and corosy
 ring (see `last_vote`). If the device is gone by then, an old yes never expires.
 
 The proof is a cpg join. On a slow ring, the join outlasts the round that started it, and lets a later round's
-yes through. While the nodes synchronize, corosync refuses joins, and no proof is needed: totem then uses a
-separate queue, whose messages precede the polls for any later ring.
+yes through. While the nodes synchronize, corosync refuses joins, so a yes passes without proof. totem then
+uses a separate queue, whose messages precede the polls for any later ring. Only a vote from the last token
+rotation of the synchronization can end up in the regular queue.
 
 A join can still complete just after a fault, probably because the first node of an idle ring holds the token
 for `totem.hold`, and can then pass it on. With two nodes, the window is only a few milliseconds. See "Holding
