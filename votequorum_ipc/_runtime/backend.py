@@ -210,7 +210,7 @@ async def shielded(seconds: float, function: Callable[..., Coroutine[Any, Any, o
 
     If the caller is cancelled in the meantime, trio delivers the cancellation at the next checkpoint. Under
     asyncio, this function raises `CancelledError` once `function` has finished, unless that would replace an
-    error; see `keep_error`. Does nothing unless we `can_wait`.
+    error; see `keep_error`. Does nothing unless we `can_wait`. A kill in `check_application` is not shielded.
     """
     if not can_wait():
         return

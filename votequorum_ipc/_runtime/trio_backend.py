@@ -8,7 +8,8 @@ import select
 import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from types import TracebackType
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from .._util.exception_groups import collapse_exception_group
 from .backend_protocol import INFINITY, Event, TaskGroup
@@ -50,14 +51,40 @@ def _offset_of_run() -> trio.lowlevel.RunVar[float | None]:
     return trio.lowlevel.RunVar("clock_offset")
 
 
-@functools.cache
-def shield_observer() -> trio.lowlevel.RunVar[Callable[[trio.CancelScope], None]]:
-    """Return the variable whose callback receives each shielded cancel scope that the library opens.
+class Killable(Protocol):
+    """An application in `check_application`. The library must not delay the cancellation of a kill."""
 
-    `check_application` uses it to remove the shields of a killed application.
-    """
+    is_killed: bool
+
+    def add_library_scope(self, scope: trio.CancelScope) -> None:
+        """Register a scope whose shield a kill must remove."""
+
+
+@functools.cache
+def killable_getter() -> trio.lowlevel.RunVar[Callable[[], Killable | None]]:
+    """Return the variable for a function that returns the current task's `Killable`, if there is one."""
     # Created on first use, because this module must not import trio.
-    return trio.lowlevel.RunVar("shield_observer", default=lambda scope: None)
+    return trio.lowlevel.RunVar("killable_getter", default=lambda: None)
+
+
+def _current_killable() -> Killable | None:
+    get_killable = killable_getter().get()
+    return get_killable()
+
+
+class _PostponedCancellation(contextlib.suppress):
+    """Suppresses `Cancelled`, except for a kill. The scope stays cancelled."""
+
+    def __init__(self) -> None:
+        super().__init__(trio.Cancelled)
+        self._killable = _current_killable()
+
+    def __exit__(
+        self, error_type: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None
+    ) -> bool:
+        if self._killable is not None and self._killable.is_killed:
+            return False  # The application could catch the error in flight, and continue.
+        return super().__exit__(error_type, error, tb)
 
 
 def _call[*Args](function: Callable[[*Args], None], /, *args: *Args) -> None:
@@ -121,8 +148,9 @@ class TrioBackend:
 
     async def shielded(self, function: Callable[[], Coroutine[Any, Any, None]]) -> None:
         scope = trio.CancelScope(shield=True)
-        observe = shield_observer().get()
-        observe(scope)
+        killable = _current_killable()
+        if killable is not None:
+            killable.add_library_scope(scope)
         with scope:
             await function()
 
@@ -133,7 +161,7 @@ class TrioBackend:
         return sys.exception() is not None
 
     def postpone_cancellation(self) -> contextlib.suppress:
-        return contextlib.suppress(trio.Cancelled)  # the scope stays cancelled
+        return _PostponedCancellation()
 
     async def suspend(self, waiter: Any, suspended: dict[Any, Any]) -> None:
         def abort(_: object) -> trio.lowlevel.Abort:
