@@ -155,6 +155,20 @@ async def test_killed_device_leaves_no_yes(start_cluster):
             assert not await node.quorate()
 
 
+async def test_held_token_admits_no_yes(start_cluster):
+    """Node 1 holds the token when node 3 fails, and can still pass it to node 2."""
+    totem = {"token": 10_000, "token_retransmit": 2400, "hold": 2000}
+    cluster = start_cluster(replace(pair(), nodes=(Node(1), Node(2), Node(3)), totem=totem))
+    with cluster[2].namespace():
+        async with QuorumDevice("device") as device, Votequorum.initialize() as vq:
+            await device.cast(False)
+            await flush_totem_queue()
+            await trio.sleep(0.5)  # The ring becomes idle.
+            cluster.isolate(3)
+            await device.cast(True)
+            assert CAST not in (await vq.getinfo()).flags
+
+
 async def test_successor_votes_for_waiting_ring(start_cluster):
     """The successor has not seen the ring form, but corosync refuses its probe."""
     cluster = start_cluster(pair())

@@ -3,14 +3,17 @@
 A change that is made while the token is lost waits in totem's queue, and corosync restores it on the next
 ring (see `last_vote`). If the device is gone by then, an old yes never expires.
 
-The proof is a cpg join. On a slow ring, the join outlasts the round that started it, and lets a later round's
-yes through. While the nodes synchronize, corosync refuses joins, so a yes passes without proof. totem then
-uses a separate queue, whose messages precede the polls for any later ring. Only a vote from the last token
-rotation of the synchronization can end up in the regular queue.
+The proof is a probe of two cpg joins, one after the other. The first node of an idle ring holds the token for
+`totem.hold`, and can still pass it on after a fault, so one join proves little. The second needs a token that
+has passed every node since the first.
 
-A join can still complete just after a fault, probably because the first node of an idle ring holds the token
-for `totem.hold`, and can then pass it on. With two nodes, the window is only a few milliseconds. See "Holding
-back a yes" in docs/reference/api/qdevice.md.
+A probe only counts for the vote that started it, because the network may fail during the next decision. On a
+slow ring or in a slow event loop, however, no probe is ever in time. From the second probe on, a late join
+therefore lets the next round's yes through. See "Holding back a yes" in docs/reference/api/qdevice.md.
+
+While the nodes synchronize, corosync refuses joins, so a yes passes without proof. totem then uses a separate
+queue, whose messages precede the polls for any later ring. Only a vote from the last token rotation of the
+synchronization can end up in the regular queue.
 
 This favors safety over availability. A device on the winning side that votes no during a fault can't change
 back to yes in time, so corosync restores the no.
@@ -47,11 +50,11 @@ class TokenGate:
         self._schedule = schedule
         self._open_until = -math.inf
         self._cpg: Connection | None = None
-        """The connection of the pending probe."""
+        """The connection of the pending join."""
         self._pending_at = -math.inf
         """When we last found the probe pending. If it has completed since, its token is no older."""
-        self._was_silent = False
-        """Whether cpg failed to respond the last time that we started a probe."""
+        self._probes = 0
+        """How many probes we have started for the current change to yes."""
         self._waiters: set[Event] = set()
 
     @property
@@ -63,8 +66,7 @@ class TokenGate:
         """Check on a pending probe, and return whether a change to yes may be sent now."""
         if self.is_pending:
             if self._has_probe_ended():
-                # Any loop that keeps the device alive casts its next vote in this time.
-                self.open_until(self._pending_at + self._schedule.timeouts.timeout)
+                self._end_probe()
             else:
                 self._pending_at = steady_time()
         return steady_time() < self._open_until
@@ -79,27 +81,19 @@ class TokenGate:
     def require_probe(self) -> None:
         """Discard any proof, so that the next change to yes needs a new one."""
         self.open_until(-math.inf)
-        self._was_silent = False
+        self._probes = 0
 
-    async def start_probe(self, timeout: float) -> None:
-        """Start a probe, and give it `timeout` seconds to complete."""
-        deadline = steady_time() + timeout
-        cpg = None
-        with move_on_after_silence(timeout) as silence, contextlib.suppress(CsError):
-            cpg = await self._probe.start()
-        if silence.cancelled_caught and not self._was_silent:
-            # corosync may be paused, which also stops the token. Give cpg a second chance.
-            self._was_silent = True
-        elif cpg is None:
-            # Either cpg is unavailable, or the nodes are synchronizing.
-            self.open_until(steady_time() + self._schedule.timeouts.timeout)
-        elif not self.is_open():  # Another task may have seen a new ring by now.
-            self._cpg = cpg
-            self._pending_at = steady_time()
-            # Any cpg event ends the wait. The simulator relies on that, because its clock may stand still.
-            with move_on_after(deadline - steady_time()):
-                while self.is_pending and not cpg.has_news():
-                    await self.wait_for_news()
+    async def probe(self, deadline: float) -> bool:
+        """Return whether a new probe completes in time for a vote's deadline. If not, it may stay pending."""
+        timeout = (deadline - steady_time()) / 2  # The other half is for sending the vote.
+        self._probes += 1
+        for _ in range(2):
+            await self._join(timeout, deadline - timeout)
+            if not self.is_pending or steady_time() > deadline or not self._has_probe_ended():
+                return False
+            self._cpg = None
+        self._end_probe()
+        return True
 
     async def wait_for_news(self) -> None:
         """Wait until the pending probe or votequorum has an event, and dispatch votequorum's events."""
@@ -117,6 +111,32 @@ class TokenGate:
         """Close the connection to cpg, unless a probe is pending."""
         if not self.is_pending:
             await self._probe.reset()
+
+    async def _join(self, timeout: float, deadline: float) -> None:
+        """Give cpg `timeout` seconds to accept a join, and wait for its token until the deadline."""
+        cpg = None
+        with move_on_after_silence(timeout) as silence, contextlib.suppress(CsError):
+            cpg = await self._probe.start()
+        if silence.cancelled_caught and self._probes == 1:
+            return  # corosync may be paused, which also stops the token. Give cpg a second chance.
+        if cpg is None:
+            # Either cpg is unavailable, or the nodes are synchronizing.
+            self.open_until(steady_time() + self._schedule.timeouts.timeout)
+        elif not self.is_open():  # Another task may have seen a new ring by now.
+            self._cpg = cpg
+            self._pending_at = steady_time()
+            # Any cpg event ends the wait. The simulator relies on that, because its clock may stand still.
+            with move_on_after(deadline - steady_time()):
+                while self.is_pending and not cpg.has_news():
+                    await self.wait_for_news()
+
+    def _end_probe(self) -> None:
+        """Stop waiting, and keep the proof for the next round, unless this was the first probe."""
+        if self._probes == 1:
+            self.open_until(-math.inf)
+        else:
+            # Any loop that keeps the device alive casts its next vote in this time.
+            self.open_until(self._pending_at + self._schedule.timeouts.timeout)
 
     def _has_probe_ended(self) -> bool:
         try:
