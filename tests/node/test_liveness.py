@@ -56,11 +56,17 @@ def test_idle_time_does_not_count_as_hang(liveness):
     assert liveness.on_query(100) == 101.5
 
 
-def test_grace_period_grows_if_daemon_is_slow(liveness):
-    delays = [liveness.on_cancel(now, is_silent=False) for now in range(10, 80, 10)]
-    assert delays == pytest.approx([0.05, 0.1, 0.2, 0.4, 0.8, 1.55, 1.55])
+def test_slow_query_is_cut_off_only_once(liveness):
+    delays = [liveness.on_cancel(now, is_silent=False) for now in (10, 20, 30)]
+    assert delays == pytest.approx([0.05, 1.7, 1.7])
     liveness.on_result(80, confirmed_at=80)
     assert liveness.on_cancel(81, is_silent=False) == pytest.approx(GRACE_PERIOD)
+
+
+def test_grace_period_stays_finite():
+    liveness = Liveness(Timeouts(response=math.inf, decision=math.inf), suspended=0)
+    delays = [liveness.on_cancel(now, is_silent=False) for now in (10, 20, 30, 40)]
+    assert delays == pytest.approx([0.05, 1.5, 3, 6])
 
 
 def test_long_grace_period_does_not_use_up_timeout(liveness):
@@ -282,10 +288,8 @@ def test_timeout_ends_retries(liveness):
     assert (liveness.is_retrying, liveness.next_query) == (False, 2.5)
 
 
-@pytest.mark.parametrize("was_querying", [False, True])
-def test_lost_connection_extends_grace_period(liveness, was_querying):
+def test_lost_connection_extends_grace_period(liveness):
     """Only a handshake can tell a crash from a hang."""
-    if was_querying:
-        liveness.on_query(1)
+    liveness.on_query(1)
     liveness.on_loss()
     assert liveness.on_cancel(1.1, is_silent=True) == pytest.approx(0.2)

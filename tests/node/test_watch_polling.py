@@ -14,6 +14,7 @@ from harness.backends import all_backends
 from harness.waiting import DEADLINE
 from tests.ipc.programs import in_child
 from tests.simulation.history import slow_daemons
+from tests.simulation.world import SlowConnection
 from tests.support import assert_no_leaks
 from votequorum_ipc import (
     BadHandle,
@@ -212,6 +213,32 @@ async def test_slow_daemon_is_not_reported_as_hung(autojump_clock, cluster, watc
     assert (view.quorate, len(view.members)) == (True, 2)
 
 
+@pytest.mark.parametrize("delay", [0.4, 0.2, 0.8])
+@pytest.mark.parametrize("timeout", [0.1, 0, 0.5])
+async def test_slow_daemon_does_not_prolong_quorum(autojump_clock, timeout, delay):
+    """Every request gets a response, but no query fits into the caller's timeout."""
+    with slow_daemons(0.001, seed=0):
+        async with simulated_cluster(3) as cluster, watch_quorum(cluster.address(1)) as watcher:
+            assert (await anext(watcher)).quorate
+            SlowConnection.request_delay = delay
+            cluster.partition({1}, {2, 3})
+            view = await Poller(watcher, timeout).next_view(within=2 * 1.5 + 3 * INTERVAL)
+    assert view is not None
+    assert not view.quorate
+
+
+@pytest.mark.parametrize("runs_for", [1.1, 1.2, 1.3, 1.4])
+async def test_slow_daemon_does_not_delay_shutdown(autojump_clock, runs_for):
+    """The loop is cancelled in the middle of a query."""
+    with slow_daemons(0.001, seed=0):
+        async with simulated_cluster(3) as cluster, watch_quorum(cluster.address(1)) as watcher:
+            assert (await anext(watcher)).quorate
+            SlowConnection.request_delay = 0.2
+            with trio.move_on_after(runs_for) as scope:
+                await anext(watcher)
+            assert trio.current_time() - scope.deadline < 0.25
+
+
 @pytest.mark.parametrize("patience", [30, None])
 async def test_polling_watcher_connects_to_slow_daemon(autojump_clock, patience):
     """Each response shows that corosync is alive, so the grace period grows until connecting fits into it."""
@@ -304,7 +331,7 @@ async def test_hang_while_connecting_is_detected(autojump_clock, cluster, monkey
     async with watch_quorum(cluster.address(1), patience=patience) as watcher:
         poller = Poller(watcher, 0)
         assert isinstance((await poller.next_view(within=patience + 4 * INTERVAL)).error, Timeout)
-        assert poller.longest_call < 0.25
+        assert poller.longest_call <= 1.5 + 0.2
 
 
 async def test_polling_detects_hang_during_watcher_setup(autojump_clock, cluster, monkeypatch):

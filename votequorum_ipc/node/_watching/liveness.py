@@ -21,8 +21,9 @@ excused. The time between two calls counts only if a request of the first is sti
 docs/reference/limits.md states conservative bounds. These are the exact ones:
 
 - A blocking loop that polls learns of a change or a crash one call later than `async for`, and of a hang or a
-  lost token two calls later. An async loop can need three. Reconnecting can take further calls if corosync
-  needs more than 5 ms per request, and corosync may be reported as hung in the meantime.
+  lost token two calls later. An async loop can need three. If corosync is too slow for the grace period,
+  the loop also waits for the responses to the queries that were cut off. While the watcher reconnects,
+  corosync may then be reported as hung.
 - An async loop whose timeout is too short for a query depends on saved views. It may never get a QUORATE view
   if they expire between its calls, or if another task keeps cancelling `current`.
 - With the default timeout, a hang is reported within three quarters of the token and consensus timeouts.
@@ -40,13 +41,16 @@ from dataclasses import dataclass
 from typing import Final
 
 from .absence import Absence
-from .timeouts import POLL_INTERVAL, Timeouts
+from .timeouts import DEFAULT_TIMEOUT, POLL_INTERVAL, Timeouts
 
 GRACE_PERIOD: Final = 0.05
 """How long a query may delay the cancellation of its call, in seconds. A query normally takes about 1 ms."""
 
 _HANDSHAKE_GRACE_PERIOD: Final = 0.2
-"""The grace period after a lost connection or an unfinished handshake. corosync may be slow, not hung."""
+"""The grace period after an unfinished handshake. corosync may be slow, not hung."""
+
+_LAST_ATTEMPT_MARGIN: Final = 0.2
+"""Extends the last attempt's grace period, which begins with a wait for the late responses."""
 
 _PENDING_POLL_INTERVAL: Final = 0.1
 """The polling interval while we wait for a quorum decision. No notification announces the token's return."""
@@ -96,6 +100,11 @@ class Liveness:
         """Whether a query has begun, and has neither completed nor timed out."""
         return self._queried_at is not None
 
+    @property
+    def is_last_attempt(self) -> bool:
+        """Whether the grace period covers a whole query, which must then not be cut off again."""
+        return self._grace_period >= self.timeouts.response
+
     def is_recent(self, now: float, suspended: float) -> bool:
         """Return whether the last result is recent enough to be reported without another query."""
         age = now - self._confirmed_at + suspended - self.absence.suspended
@@ -139,7 +148,8 @@ class Liveness:
         """Record that corosync has responded to everything that a cancelled query had sent.
 
         corosync is not hung, so the time between calls must not count against the timeout. If corosync was
-        too slow for the grace period, the next attempt gets a longer one.
+        too slow for the grace period, the next attempt gets the whole timeout, because the caller keeps its
+        last view until a query ends. A timeout above the default is approached in steps: it may be infinite.
         """
         self.absence.on_progress()
         if self._queried_at is None:
@@ -147,7 +157,8 @@ class Liveness:
         self._queried_at = now
         if now >= self._grace_until:
             self._queried_at = None
-            self._grace_period = min(2 * self._grace_period, self.timeouts.response)
+            longer_period = max(2 * self._grace_period, DEFAULT_TIMEOUT)
+            self._grace_period = min(longer_period, self.timeouts.response)
 
     def on_cancel(self, now: float, *, is_silent: bool) -> float:
         """Return how long the query that is due may delay the cancellation of a call.
@@ -172,8 +183,8 @@ class Liveness:
             self._grace_until = now + _HANDSHAKE_GRACE_PERIOD
         if self.absence.has_timed_out and is_silent:
             return 0
-        if self._grace_period >= self.timeouts.response:
-            return deadline - now + GRACE_PERIOD  # Let the query report its timeout.
+        if self.is_last_attempt:
+            return self.timeouts.response + _LAST_ATTEMPT_MARGIN
         return max(self._grace_until - now, 0)
 
     # --- The outcome of a query ---
@@ -228,8 +239,6 @@ class Liveness:
         self.timeouts.failover = None
         # Only a handshake can tell a crash from a hang, so the next cancelled call must wait for one.
         self._grace_until = -math.inf
-        # Reconnecting takes many round trips, and the caller keeps its last view until then.
-        self._grace_period = max(self._grace_period, min(_HANDSHAKE_GRACE_PERIOD, self.timeouts.response))
 
     def on_disconnect(self, retry_at: float) -> None:
         """Record that the query has failed, and that the watcher is not connected."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Final
 
 from ..._runtime.backend import move_on_after, steady_time
@@ -22,7 +22,7 @@ from .._following.pending_decision import PendingDecision
 from .._following.results import RETRY_DELAY, Decided, PollResult, Retry, Undecided
 from ..follow import Follower
 from ..services import Reconnecting, Services
-from .liveness import Liveness
+from .liveness import GRACE_PERIOD, Liveness
 from .timeouts import DECISION_SHARE, Timeouts
 
 _BUSY_RETRY_DELAY: Final = 0.1
@@ -57,6 +57,8 @@ class Poller:
         self._has_response = True
         """Whether corosync responded at all to the last query. Closing the connection counts too. A query
         that is cancelled before it can tell leaves this unchanged."""
+        self._last_attempt: SilenceScope | None = None
+        """The grace period of a cancelled call, while that call is waiting for the last attempt."""
         self._connected = False
         self._connection_error: CsError | None = None
         self._closed = False
@@ -124,6 +126,17 @@ class Poller:
             return 0
         return self._liveness.on_cancel(steady_time(), is_silent=self._is_silent())
 
+    @contextlib.contextmanager
+    def move_on_after_grace(self, grace_period: float) -> Iterator[None]:
+        """Limit the wait of a cancelled call. The last attempt reports a timeout instead of being cut off."""
+        with move_on_after_silence(grace_period) as scope:
+            if grace_period > self._timeouts.response:
+                self._last_attempt = scope
+            try:
+                yield
+            finally:
+                self._last_attempt = None
+
     def is_due(self) -> bool:
         """Return whether a notification has arrived, or it is time for the next query."""
         follower = self._follower.current
@@ -158,6 +171,14 @@ class Poller:
             relied_on: The ring of the iterating task's last view, if that view was QUORATE. If the ring may
                 be broken, we report that without waiting for the next quorum decision.
         """
+        if self._last_attempt is None or not self._liveness.is_last_attempt:
+            return await self._query(relied_on)
+        # The cancelled call would keep its old view if its grace period ended before the query.
+        with move_on_after_silence(self._last_attempt.remaining - GRACE_PERIOD):
+            return await self._query(relied_on)
+        return await self._time_out(self._timeouts.response)
+
+    async def _query(self, relied_on: RingId | None) -> ClusterStatus | CsError | None:
         self.queried_at = boottime()
         liveness = self._liveness
         timeout = self._timeouts.response
