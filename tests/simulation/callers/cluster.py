@@ -13,9 +13,9 @@ from votequorum_ipc.cluster import ModelGetType, Output, ServiceKind, TrackStart
 from votequorum_ipc.daemon.node.stats import NodeStatistics
 from votequorum_ipc.testing import SimulatedCluster
 
-from ..world import Announcement
+from ..world import Announcement, SlowConnection
 from .lockstep import Lockstep
-from .plan import Fault, Plan
+from .plan import Fault, Overload, Plan
 
 NODE: Final = 1
 PEERS: Final = (2, 3)
@@ -35,6 +35,20 @@ def held_token(hold: float) -> Iterator[None]:
         return values | {"orf_token_rx": counts[statistics][1]}
 
     with mock.patch.object(NodeStatistics, "_totem_values", held if hold else totem_values):
+        yield
+
+
+@contextlib.contextmanager
+def overloaded(overload: Overload | None) -> Iterator[None]:
+    """Make the connections of `slow_daemons` wake up late, as if corosync's main loop were slow."""
+    wait = SlowConnection._wait
+
+    async def wake_up_late(connection: SlowConnection) -> None:
+        await wait(connection)
+        if overload is not None and overload.start <= trio.current_time() < overload.end:
+            await trio.sleep(connection.rng.uniform(overload.min_delay, overload.max_delay))
+
+    with mock.patch.object(SlowConnection, "_wait", wake_up_late):
         yield
 
 

@@ -17,7 +17,7 @@ from .. import schedule
 from ..actors import format_view
 from ..history import Outcome, logging_disabled, slow_daemons
 from .backends import BACKENDS
-from .cluster import NODE, Cluster, held_token
+from .cluster import NODE, Cluster, held_token, overloaded
 from .invariants import violations
 from .lockstep import Lockstep, StuckError, virtual_time
 from .plan import Plan, generate_plan
@@ -37,7 +37,12 @@ def run(seed: int) -> Outcome:
 
 def run_plan(plan: Plan) -> Outcome:
     """Run a plan, and return its outcome."""
-    with logging_disabled(), slow_daemons(plan.request_delay, plan.seed), held_token(plan.token_hold):
+    with (
+        logging_disabled(),
+        slow_daemons(plan.request_delay, plan.seed),
+        overloaded(plan.overload),
+        held_token(plan.token_hold),
+    ):
         return schedule.run(functools.partial(_run_history, plan), plan.seed)
 
 

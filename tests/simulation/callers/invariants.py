@@ -15,7 +15,8 @@ The faults determine a list of `Expectation`s. They come from the plan and the d
 8. Invariants 2 and 3 also hold for the iterator's views alone, whatever `current()` has returned to its task.
 
 An alarm is a view that is not QUORATE. In a slow event loop, the bounds grow by a number of turns.
-A slow loop explains no alarm.
+A slow loop explains no alarm. An overloaded daemon delays an alarm by the time of two queries, and explains
+one only if a query takes too long for `async for` as well, or if the watcher has to recover from a fault.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ import bisect
 import itertools
 import math
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from votequorum_ipc import Connected, Lost, MembershipChanged, QuorumChanged, QuorumState, QuorumView
@@ -32,7 +33,7 @@ from votequorum_ipc import Connected, Lost, MembershipChanged, QuorumChanged, Qu
 from ..actors import format_view
 from ..invariants import AnnouncedChange, expected_changes, format_changes
 from ..world import Announcement
-from .plan import CONNECT_TURNS, DEFAULT_PATIENCE, CallPattern, Episode, Fault, Period, Plan
+from .plan import CONNECT_TURNS, DEFAULT_PATIENCE, CallPattern, Episode, Fault, Overload, Period, Plan
 from .program import Belief, Record, Result
 
 SLACK: Final = 0.25
@@ -64,6 +65,9 @@ _QUERY_TIME: Final = 0.001
 
 _QUERY_DELAYS: Final = 5
 """How many times a slow daemon delays one query. The manual's "too short for a query" includes that time."""
+
+_QUERY_ROUND_TRIPS: Final = 5
+"""The maximum number of round trips in one query. It takes three if nothing has changed."""
 
 _CONNECT_DELAYS: Final = 120
 """How many times a slow daemon delays the first query, which also reads the configuration."""
@@ -132,7 +136,30 @@ def _run_bounds(plan: Plan) -> Bounds:
 
 
 def expectations(plan: Plan, bounds: Bounds) -> Iterator[Expectation]:
-    """Yield what the faults of a plan demand from its program."""
+    """Yield what the faults of a plan demand from its program. An overload suspends the demand for quorum."""
+    overload = plan.overload
+    for expected in _expectations_of_faults(plan, bounds):
+        if overload is None or not expected.quorate or expected.since > _recovery_from(overload):
+            yield expected
+            continue
+        yield replace(expected, until=min(expected.until, overload.start))
+        within = max(expected.within, _RECONNECT_DELAY)
+        yield Expectation(True, _recovery_from(overload), within, expected.until, "the end of the overload")
+
+
+def _recovery_from(overload: Overload) -> float:
+    """Return when the last query that an overload has delayed is over."""
+    return overload.end + overload.max_delay + DEFAULT_PATIENCE
+
+
+def _overloaded_query_time(plan: Plan) -> float:
+    """Return how long an overload can make a query last."""
+    if plan.overload is None:
+        return 0
+    return min(_QUERY_ROUND_TRIPS * plan.overload.max_delay, plan.patience)
+
+
+def _expectations_of_faults(plan: Plan, bounds: Bounds) -> Iterator[Expectation]:
     episodes = [episode for episode in plan.episodes if episode.fault is not Fault.BRIEF_STALL]
     starts = [*(episode.start for episode in episodes), plan.end - SLACK]
     connect_time = _CONNECT_DELAYS * plan.request_delay
@@ -292,6 +319,12 @@ def _check_overruns(plan: Plan, overruns: list[Period]) -> Iterator[str]:
 
 def _has_fault(plan: Plan, since: float, until: float) -> bool:
     """Return whether a fault or the recovery from it overlaps a period."""
+    overload = plan.overload
+    if overload is not None and overload.start <= until and since <= _recovery_from(overload):
+        timeout = min(plan.patience, (plan.token + plan.consensus) / 2)
+        if _overloaded_query_time(plan) > timeout * 2 / 3 or overload.start <= plan.start + SLACK:
+            return True
+        since = min(since, overload.start)  # Reconnecting can take until the overload ends.
     for episode in plan.episodes:
         stopped_at, resumed_at = _stopped_period(episode)
         recovered_at = episode.end
@@ -318,7 +351,7 @@ def _check_iteration(
 ) -> Iterator[str]:
     """Invariants 2 and 3, for the most recent view of the task that iterates."""
     beliefs = [Belief(result.returned_at, result.view.state is QuorumState.QUORATE) for result in results]
-    lag = _lag(plan, pattern)
+    lag = _lag(plan, pattern) + _overload_lag(plan, pattern)
     for belief, moment, expected in _wrong_beliefs(plan, _loop_bounds(plan), beliefs, pattern.idle, lag):
         if expected.quorate and _can_starve(plan):
             continue
@@ -350,6 +383,17 @@ def _lag(plan: Plan, pattern: CallPattern) -> float:
     return intervals * (pattern.interval + _OVERRUN + _QUERY_TURNS * plan.turn)
 
 
+def _overload_lag(plan: Plan, pattern: CallPattern) -> float:
+    """Return the time of the query that `async for` needs too, and of the attempts that are cut off."""
+    query_time = _overloaded_query_time(plan)
+    lag = 2 * query_time
+    grace_period = DEFAULT_PATIENCE
+    while grace_period < query_time:
+        lag += grace_period + _lag(plan, pattern)
+        grace_period *= 2
+    return lag
+
+
 def _can_starve(plan: Plan) -> bool:
     """Whether the loop relies on saved views, and each QUORATE one is outdated before the next call."""
     iterator, *others = plan.tasks
@@ -364,7 +408,7 @@ def _can_starve(plan: Plan) -> bool:
 
 def _check_work(plan: Plan, work: list[Belief]) -> Iterator[str]:
     """Invariants 1 to 3, for `run_while_quorate`."""
-    lag = _QUERY_TURNS * plan.turn
+    lag = _QUERY_TURNS * plan.turn + 2 * _overloaded_query_time(plan)
     for is_running, moment, expected in _wrong_beliefs(plan, _run_bounds(plan), work, (), lag):
         state = "is running" if is_running else "is not running"
         yield f"at {moment:.3f} the function {state}, {expected.describe(moment)}"

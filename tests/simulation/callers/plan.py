@@ -60,6 +60,16 @@ class Period(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
+class Overload:
+    """A period in which the daemon responds, but each round trip takes from `min_delay` to `max_delay`."""
+
+    start: float
+    end: float
+    min_delay: float
+    max_delay: float
+
+
+@dataclass(frozen=True, slots=True)
 class CallPattern:
     """How one task or thread calls the watcher."""
 
@@ -96,6 +106,8 @@ class Plan:
     transport: Literal["shm", "socket"] = "shm"
     request_delay: float = 0.0
     """The maximum time that the daemon takes to handle a request."""
+    overload: Overload | None = None
+    """A period with much longer delays. It requires a `request_delay`."""
     turn: float = 0.0
     """For how long another task blocks the event loop in each of its turns."""
     token_hold: float = 0.0
@@ -117,7 +129,19 @@ def generate_plan(seed: int) -> Plan:
         plan = _with_slow_loop(plan, rng)
     elif plan.tasks and rng.random() < 0.25:
         plan = _with_long_intervals(plan, rng)
+    if plan.request_delay and not plan.turn and rng.random() < 0.3:
+        plan = _with_overload(plan, rng)
     return plan
+
+
+def _with_overload(plan: Plan, rng: random.Random) -> Plan:
+    """The daemon becomes slow before a fault, and stays slow until after its end."""
+    episode = rng.choice(plan.episodes)
+    start = round(max(episode.start - rng.choice([0, rng.uniform(0, 10)]), 1), 3)
+    end = round(episode.end + rng.uniform(0, 10), 3)
+    max_delay = rng.choice([0.1, 0.1, 0.2, 0.4, 0.7, 1.0])
+    overload = Overload(start, end, min_delay=rng.choice([0, max_delay]), max_delay=max_delay)
+    return replace(plan, overload=overload, end=max(plan.end, end + 3 * plan.token + 6))
 
 
 def _with_long_intervals(plan: Plan, rng: random.Random) -> Plan:

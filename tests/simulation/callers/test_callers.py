@@ -9,7 +9,7 @@ import pytest
 from ..__main__ import CALLERS, summary
 from ..schedule import CAN_SEED_SCHEDULER
 from .history import run, run_plan
-from .plan import CallPattern, Episode, Fault, Period, Plan
+from .plan import CallPattern, Episode, Fault, Overload, Period, Plan
 
 pytestmark = [
     pytest.mark.extended,
@@ -90,6 +90,25 @@ def test_loop_learns_state_despite_current(backend, episodes, timeout):
     assert outcome.violation is None, "\n".join([outcome.violation, *outcome.trace])
 
 
+@pytest.mark.parametrize(("min_delay", "max_delay"), [(0.4, 0.4), (0.7, 0.7), (0.1, 1)])
+@pytest.mark.parametrize("backend", ["trio", "asyncio", "blocking"])
+def test_overload_does_not_prolong_quorum(backend, min_delay, max_delay):
+    pattern = CallPattern(timeout=0.1, interval=0.2, waits_for_first_view=True)
+    overload = Overload(1.9, 12, min_delay, max_delay)
+    plan = Plan(0, backend, PEERS_LEAVE, end=12, tasks=(pattern,), request_delay=0.001, overload=overload)
+    outcome = run_plan(plan)
+    assert outcome.violation is None, "\n".join([outcome.violation, *outcome.trace])
+
+
+@pytest.mark.parametrize("timeout", [0.1, 0.5, math.inf])
+def test_cut_off_attempt_raises_no_alarm(timeout):
+    """A query just fits into its timeout, so the attempt before it must not use up any of that time."""
+    pattern = CallPattern(timeout=timeout, interval=0.2, waits_for_first_view=True)
+    overload = Overload(1, 11, min_delay=0.3, max_delay=0.3)
+    outcome = run_plan(Plan(0, "asyncio", (), 11, (pattern,), request_delay=0.001, overload=overload))
+    assert outcome.results == 1, "\n".join(outcome.trace)
+
+
 BRIEF_STALL = (Episode(Fault.BRIEF_STALL, start=1, resume=1, end=1.01),)
 SHORT_HANG = (Episode(Fault.HANG, start=9.9, resume=9.9, end=11.9),)
 
@@ -117,6 +136,9 @@ FALSE_ALARMS = {
     "run-in-slow-loop": Plan(0, "asyncio", BRIEF_STALL, end=120, turn=0.7),
     "connect-in-slow-loop": Plan(0, "asyncio", BRIEF_STALL, end=12, tasks=(CALLS_CURRENT,), turn=0.1),
     "loop-in-slow-loop": Plan(0, "trio", BRIEF_STALL, end=120, tasks=(CallPattern(),), turn=0.7),
+    "polling-in-slow-loop": Plan(
+        1, "asyncio", (), end=90, tasks=(CallPattern(0.1, 0.2, waits_for_first_view=True),), turn=0.745
+    ),
     "current-after-short-hang": Plan(
         0,
         "blocking",
