@@ -109,6 +109,14 @@ async def test_old_yes_is_withdrawn_before_next_decision(mock_clock, cluster, de
     assert not is_quorate(cluster)
 
 
+async def test_old_no_is_corrected_before_next_decision(mock_clock, cluster, device):
+    """After a slow decision, the next round is already due."""
+    await split_after(cluster, device, old_vote=False)
+    await device.cast(True, await device.next_view())
+    await device.next_view(interval=0)
+    assert is_quorate(cluster)
+
+
 async def test_yes_is_not_repeated_after_one_second(mock_clock, cluster, device):
     """The poll would extend the vote beyond `vote_life`, so the device needs a new decision."""
     await split_after(cluster, device, old_vote=False)
