@@ -322,7 +322,9 @@ class Poller:
         follower = self._follower.current
         assert follower is not None
         check = follower.ring_check
-        if relied_on is not None and check.pauses.is_suspect(now):
+        # Until a device has voted on the new ring, `getinfo` can deny quorum even on the winning side.
+        has_lost_quorum = not result.status.quorate_before
+        if relied_on is not None and (has_lost_quorum or check.pauses.is_suspect(now)):
             return 0
         # A program that sets its own timeout has chosen how long to wait for a failover.
         if relied_on == result.status.ring_id and check.has_lost_token and self._timeouts.is_default:
