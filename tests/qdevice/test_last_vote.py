@@ -16,7 +16,7 @@ from votequorum_ipc.qdevice import QuorumDevice, run_qdevice
 from votequorum_ipc.qdevice.last_vote import LastVote
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster
 
-from .support import no, yes
+from .support import REGISTERED, no, yes
 
 NEVER = 600
 """Seconds. A timeout or an interval that doesn't elapse during a test."""
@@ -83,6 +83,11 @@ def is_quorate(cluster):
     return cluster.model.node(1).quorate
 
 
+async def is_registered(cluster):
+    async with await cluster.connect(1) as vq:
+        return REGISTERED in (await vq.getinfo()).flags
+
+
 @both_votes
 async def test_next_view_corrects_old_vote(mock_clock, cluster, device, old_vote):
     await split_after(cluster, device, old_vote)
@@ -124,6 +129,42 @@ async def test_yes_is_not_repeated_after_one_second(mock_clock, cluster, device)
     mock_clock.jump(1.1)
     await device.next_view(NEVER)
     assert not is_quorate(cluster)
+
+
+@both_votes
+async def test_stop_removes_old_vote(mock_clock, cluster, old_vote):
+    async with QuorumDevice("device", address=cluster.address(1)) as device:
+        await split_after(cluster, device, old_vote)
+    assert not await is_registered(cluster)
+    assert not is_quorate(cluster)
+    assert not device.left_behind
+
+
+@pytest.mark.parametrize("has_voted", [True, False])
+async def test_stop_waits_for_other_device(autojump_clock, has_voted):
+    """Node 2's device prolongs the synchronization: by five seconds, or for longer than we wait."""
+    async with (
+        simulated_cluster(3, device=DeviceConfig(), detection_delay=True) as cluster,
+        QuorumDevice("device", address=cluster.address(2)) as other,
+        trio.open_nursery() as nursery,
+    ):
+
+        async def vote_late():
+            await trio.sleep(5)
+            await other.cast(False, await other.next_view())
+
+        await other.cast(False)
+        async with QuorumDevice("device", address=cluster.address(1)) as device:
+            await device.cast(False)
+            cluster.partition({1, 2}, {3})
+            async with await cluster.connect(1) as vq:
+                await vq.qdevice_poll("device", True, device.ring_id)
+            cluster.advance(9)
+            if has_voted:
+                nursery.start_soon(vote_late)
+            stopped_at = trio.current_time()
+        assert trio.current_time() - stopped_at == pytest.approx(5 if has_voted else 31, abs=0.5)
+        assert not await is_registered(cluster)
 
 
 @pytest.mark.extended

@@ -18,7 +18,7 @@ async def cluster(autojump_clock):
 
 async def test_hung_cpg_is_skipped(autojump_clock, cluster, monkeypatch):
     monkeypatch.setitem(CpgService.routes, wire.JOIN.id, Route(wire.JOIN, lambda *_: None))
-    with trio.fail_after(2):
+    with trio.fail_after(3):
         async with QuorumDevice("device", address=cluster.address(1)) as device:
             await device.cast(True)
 

@@ -24,13 +24,14 @@ _RESPONSE_TIMEOUT: Final = 1.0
 async def wait_for_queued_messages(probe: TokenProbe, timeout: float) -> None:
     """Wait until totem has delivered what this node has queued, unless cpg is unavailable."""
     with move_on_after(timeout), contextlib.suppress(CsError):
-        cpg = await retry(_start_join, probe)  # corosync refuses it while the nodes synchronize.
+        cpg = await retry(start_join, probe)  # corosync refuses it while the nodes synchronize.
         while not probe.has_completed():
             await cpg.wait_for_news()
     await probe.reset()
 
 
-async def _start_join(probe: TokenProbe) -> Connection:
+async def start_join(probe: TokenProbe) -> Connection:
+    """Like `TokenProbe.start`, but raise `Timeout` if cpg is silent."""
     with move_on_after_silence(_RESPONSE_TIMEOUT):
         return await probe.start()
     raise Timeout("cpg is not responding")
