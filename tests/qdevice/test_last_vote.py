@@ -167,6 +167,23 @@ async def test_stop_waits_for_other_device(autojump_clock, has_voted):
         assert not await is_registered(cluster)
 
 
+async def test_waiting_stop_is_logged(mock_clock, caplog):
+    """The clock stands still, so only the other device can end the wait."""
+    async with simulated_cluster(3, device=DeviceConfig()) as cluster:
+        other = QuorumDevice("device", address=cluster.address(2))
+
+        async def stop_early():
+            async with QuorumDevice("device", address=cluster.address(1)):
+                cluster.kill(3)
+
+        async with trio.open_nursery() as nursery, other:
+            await other.cast(False)
+            nursery.start_soon(stop_early)
+            await trio.testing.wait_all_tasks_blocked()
+            assert caplog.text.count("waits up to 31 s for the other nodes' devices") == 1
+        assert not await is_registered(cluster)
+
+
 @pytest.mark.extended
 @both_votes
 @pytest.mark.parametrize("steps", range(12))
