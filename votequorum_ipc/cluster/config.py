@@ -72,6 +72,7 @@ def _options(cls: type) -> tuple[Option, ...]:
     return tuple(Option(member.name, **member.metadata) for member in fields(cls) if member.metadata)
 
 
+@has_added_fields
 @dataclass(frozen=True, slots=True)
 class NodeConfig:
     """A `nodelist.node` section.
@@ -88,6 +89,8 @@ class NodeConfig:
     votes: int = 1
     name: str = ""
     addresses: tuple[str, ...] = ()
+    # False if the node comes from a corosync.conf with which it can't join, as with a duplicate address.
+    _can_start: bool = field(default=True, repr=False, compare=False, kw_only=True)
 
     @property
     def node_id(self) -> int:
@@ -100,6 +103,7 @@ class NodeConfig:
         return {number: address for number, address in enumerate(self.addresses) if address}
 
 
+@has_added_fields
 @dataclass(frozen=True, slots=True)
 class DeviceConfig:
     """The `quorum.device` section, which allows a quorum device to vote.
@@ -115,6 +119,8 @@ class DeviceConfig:
     votes: int | None = _option(None, ValueType.UINT32)
     timeout: int = _option(10_000, ValueType.UINT32, least=1)
     sync_timeout: int = _option(30_000, ValueType.UINT32, least=1)
+    # True if the rest of this section is in `ClusterConfig.file_keys`. Otherwise, this stands for any device.
+    _is_parsed: bool = field(default=False, repr=False, compare=False, kw_only=True)
 
 
 @has_added_fields

@@ -138,7 +138,7 @@ def quorum_settings(keys: Mapping[str, Value]) -> dict[str, Any]:
     settings["device"] = None
     device = _option_values("quorum.device.", DEVICE_OPTIONS, keys)
     if device["model"]:
-        settings["device"] = DeviceConfig(**device)
+        settings["device"] = DeviceConfig(**device, _is_parsed=True)
     return settings
 
 
