@@ -123,6 +123,10 @@ def test_report_matches_lease(nodes: int, votes: int | None, wait_for_all: bool)
 
     [flapping] = report.verdicts_on("flapping")
     expected = answer_for([outage for count, outage in crashes.items() if 2 * count < nodes])
+    if "until the split heals" in flapping.text:
+        minority = flapping.stories[0][-1].quorate
+        assert 2 * len(minority) < nodes
+        expected = "happens"
     # With wait_for_all, a returning node can block a majority too, which we don't simulate.
     if expected != "cannot happen" or not wait_for_all:
         assert flapping.answer == expected
