@@ -1,4 +1,6 @@
-"""How long corosync-qnetd takes to react to a silent crash, and what that means for the survivors. No I/O.
+"""Where corosync-qnetd runs, and how long it takes to react to a silent crash. No I/O.
+
+If qnetd runs on a running node, it shares that node's fate: only that node's partition can get the vote.
 
 A crash is silent if the node doesn't close its connection to qnetd, as after a power failure. qnetd counts
 that node as alive until its heartbeats are overdue. ffsplit and lms don't vote for the new membership before
@@ -13,8 +15,15 @@ corosync-qdevice 3.0.3.
 
 from __future__ import annotations
 
+import ipaddress
+import re
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
+
+HOST: Final = "quorum.device.net.host"
+
+_NODE_HOST_KEY: Final = re.compile(r"(nodelist\.node\.\d+\.)(name|ring\d_addr)")
 
 _HEARTBEAT_SHARE: Final = 0.8
 """corosync-qdevice's heartbeat interval, as a fraction of `quorum.device.timeout`."""
@@ -29,6 +38,39 @@ _HEARTBEATS_UNTIL_VOTE: Final = {
     "ffsplit": _HEARTBEATS_UNTIL_DROP,
     "lms": _HEARTBEATS_UNTIL_DROP + 0.25,  # lms only retries a decision four times per interval.
 }
+
+
+def host_node(keys: Mapping[str, object]) -> int | None:
+    """Return the id of the node whose name or address is `net.host`, given the cmap keys, or else None."""
+    host = _canonical(str(keys.get(HOST, "")))
+    if not host or is_loopback(host):
+        return None
+    for key, value in keys.items():
+        match = _NODE_HOST_KEY.fullmatch(key)
+        if match and _canonical(str(value)) == host:
+            nodeid = keys.get(f"{match[1]}nodeid")
+            return nodeid if isinstance(nodeid, int) else None
+    return None
+
+
+def host_hazard(nodeid: int) -> str:
+    """Explain why the vote is lost together with a node."""
+    return f"corosync-qnetd runs on node {nodeid}, instead of outside the cluster"
+
+
+def is_loopback(host: str) -> bool:
+    """Return whether `host` means a different machine on each node. It may be a tunnel's entrance."""
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return _canonical(host) == "localhost"
+
+
+def _canonical(host: str) -> str:
+    try:
+        return str(ipaddress.ip_address(host))
+    except ValueError:
+        return host.lower().removesuffix(".")
 
 
 @dataclass(frozen=True)

@@ -27,12 +27,13 @@ def layout(
     votes: int = 1,
     first_node_votes: int = 1,
     wait_for_all: int = 0,
+    host: str = "q",
     tie_breaker: str = "lowest",
     token: int = 3000,
     timeout: int = 10_000,
     sync_timeout: int = 30_000,
 ) -> ClusterConfig:
-    net = ["host: q", f"tie_breaker: {tie_breaker}"]
+    net = [f"host: {host}", f"tie_breaker: {tie_breaker}"]
     if algorithm is not None:
         net.append(f"algorithm: {algorithm}")
     device = ["model: net", f"votes: {votes}", f"timeout: {timeout}", f"sync_timeout: {sync_timeout}"]
@@ -53,6 +54,7 @@ def layouts(draw: st.DrawFn) -> tuple[ClusterConfig, frozenset[int]]:
         votes=draw(votes),
         first_node_votes=draw(votes),
         wait_for_all=draw(st.integers(0, 1)),
+        host=draw(st.sampled_from(["q", "q", "10.0.0.1", "10.0.0.2"])),
         tie_breaker=draw(st.sampled_from(["lowest", "highest", "2", "9"])),
         token=draw(st.sampled_from([1000, 3000, 10_000])),
         timeout=draw(st.sampled_from([3000, 10_000, 40_000])),
@@ -104,6 +106,7 @@ def test_margin_agrees_with_check(case: tuple[ClusterConfig, frozenset[int]]) ->
     ("config", "absent", "cause"),
     [
         (layout("ffsplit", 3), [3], "node 1 or node 2 (ffsplit never votes for less than half"),
+        (layout("ffsplit", host="10.0.0.2"), [], "loss of node 2 (corosync-qnetd runs on node 2"),
         (layout("2nodelms"), [], "loss of node 1 (2nodelms can mistake a crash"),
         (layout("ffsplit", wait_for_all=1, sync_timeout=3000), [], "(sync_timeout can expire before"),
     ],
@@ -117,6 +120,10 @@ def test_default_timeouts_keep_margin(algorithm: str) -> None:
     margin = running_margin(layout(algorithm))
     assert (margin.nodes, margin.unconditional) == (1, None)
     assert "(" not in str(margin)
+
+
+def test_qnetd_outlives_a_stopped_corosync() -> None:
+    assert running_margin(layout("lms", 3, votes=2, host="10.0.0.3"), absent=[3]).nodes == 1
 
 
 def test_passing_interruption_keeps_margin() -> None:

@@ -24,7 +24,7 @@ from dataclasses import dataclass
 from itertools import chain
 from typing import Final
 
-from .._qnetd import QnetdTiming
+from .._qnetd import QnetdTiming, host_node
 from ..cluster import ClusterConfig, TieBreaker
 from ..cluster.corosync_conf.keys import NUMBER
 from ..cluster.options import file_keys
@@ -82,6 +82,13 @@ def qnetd_timing(config: ClusterConfig, kind: DeviceKind | None) -> QnetdTiming 
         hold=totem["hold"],
         wait_for_all=bool(config.wait_for_all),
     )
+
+
+def qnetd_node(config: ClusterConfig, kind: DeviceKind | None) -> int | None:
+    """Return the node on which corosync-qnetd runs, or None if it is elsewhere or the device isn't qnetd."""
+    if qnetd_timing(config, kind) is None:
+        return None
+    return host_node({name: value for name, (_, value) in file_keys(config).items()})
 
 
 @dataclass(frozen=True)

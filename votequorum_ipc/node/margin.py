@@ -64,7 +64,7 @@ def margin(
         return Margin(False)
     qnetd = None
     if is_corosync_qdevice(infos[local]):
-        qnetd = QnetdVote(keys or {}, wait_for_all=InfoFlags.WAIT_FOR_ALL in infos[local].flags)
+        qnetd = QnetdVote(keys or {}, infos.keys(), wait_for_all=InfoFlags.WAIT_FOR_ALL in infos[local].flags)
     partition = _Partition(infos, infos[local], tie_breaker, qnetd)
     fatal = partition.smallest_fatal_set()
     return Margin(
@@ -118,8 +118,10 @@ class _Partition:
         )
         self._vote_holders = [self._masters, self._voted_for]
         """The device's vote, or its master-wins vote, is lost once all nodes in one of these sets fail."""
-        if qnetd is not None and qnetd.favorite is not None and qnetd.favorite in infos:
-            self._vote_holders.append(frozenset([qnetd.favorite]))
+        if qnetd is not None:
+            for nodeid in (qnetd.favorite, qnetd.host):
+                if nodeid is not None and nodeid in infos:
+                    self._vote_holders.append(frozenset([nodeid]))
 
     def smallest_fatal_set(self) -> list[int]:
         """Find the fewest nodes that must fail for the partition to lose quorum, and return their ids."""

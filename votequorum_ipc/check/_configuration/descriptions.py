@@ -12,7 +12,7 @@ from typing import Final
 from ..._util.printing import pluralize
 from ...cluster import ClusterConfig, Rules, TieBreaker, effective_rules
 from ...types import FEATURES
-from ..devices import DeviceKind, DeviceModel
+from ..devices import DeviceKind, DeviceModel, qnetd_node
 from .quorum_calculator import HealthyCluster
 
 WARNING_PREFIX: Final = "WARNING: "
@@ -167,7 +167,9 @@ def describe_device(kind: DeviceKind | None, config: ClusterConfig) -> list[str]
         return ["The quorum device never votes."]
     sentences = [f"The check assumes that the device {_DEVICE_BEHAVIORS[kind]}; use --device to change this."]
     device = DeviceModel.from_config(kind, config)
-    if device.special_nodes:
+    if nodeid := qnetd_node(config, kind):
+        sentences.append(f"corosync-qnetd runs on node {nodeid}, so a node that can't reach it gets no vote.")
+    elif device.special_nodes:
         winner = f"the half with node {device.special_nodes[0]}"
         if kind is DeviceKind.FFSPLIT and device.keeps_active:
             winner = f"the half that it was already voting for, or else {winner}"

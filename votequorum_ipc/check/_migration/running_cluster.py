@@ -132,7 +132,8 @@ class RunningCluster:
         self._has_started_node = True
         representatives: set[int] = set()
         for config in (self.config, self._transition.new):
-            representatives.update(members[0] for members in HealthyCluster(config).node_classes())
+            classes = HealthyCluster(config, device_kind(config)).node_classes()
+            representatives.update(members[0] for members in classes)
         self.survives = self._tolerance_without_one_of(representatives)
         self._check_lease_move()
         self.stored_votes.on_rolling_restart(

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from ..._qnetd import QnetdTiming
+from ..._qnetd import HOST, QnetdTiming, host_hazard, host_node
 from ...types import Value
 from .configured_votes import node_votes
 from .failover_times import MODEL, FailoverTimes
@@ -20,7 +20,7 @@ _TIE_BREAKER: Final = "quorum.device.net.tie_breaker"
 _WAIT_FOR_ALL: Final = "quorum.wait_for_all"
 _HOLD: Final = "runtime.config.totem.hold"
 
-QNETD_KEYS: Final = (_ALGORITHM, _TIE_BREAKER, _WAIT_FOR_ALL, _HOLD)
+QNETD_KEYS: Final = (HOST, _ALGORITHM, _TIE_BREAKER, _WAIT_FOR_ALL, _HOLD)
 """The cmap keys that `QnetdVote` reads, in addition to the node list and `TIMEOUT_KEYS`."""
 
 
@@ -29,15 +29,17 @@ class QnetdVote:
 
     Args:
         keys: The node list, and the values of `QNETD_KEYS` and `TIMEOUT_KEYS`. Empty if cmap is unavailable.
+        members: The ids of the partition's members.
         wait_for_all: Whether that option is in effect. A reload changes its key, but not its effect.
 
     Attributes:
         outlasts_connection: Whether corosync-qdevice keeps its vote after losing qnetd, until the membership
             changes.
         favorite: With 2nodelms, the tie-breaker node. Otherwise, None.
+        host: The member whose machine also runs corosync-qnetd, if any.
     """
 
-    def __init__(self, keys: Mapping[str, Value], *, wait_for_all: bool) -> None:
+    def __init__(self, keys: Mapping[str, Value], members: Collection[int], *, wait_for_all: bool) -> None:
         algorithm = str(keys.get(_ALGORITHM, "ffsplit"))
         self._node_ids = node_votes(keys).keys()
         # corosync-qdevice reads the key when it starts, which may have been before or after a reload.
@@ -46,6 +48,8 @@ class QnetdVote:
         self.favorite = None
         if algorithm == "2nodelms":
             self.favorite = _tie_breaker_node(str(keys.get(_TIE_BREAKER, "lowest")), self._node_ids)
+        host = host_node(keys)
+        self.host = host if host in members else None
         self._timing = None
         if keys.get(MODEL) == "net":
             times = FailoverTimes.of(keys)
@@ -63,6 +67,8 @@ class QnetdVote:
         """Explain why `survivors` can't rely on the vote if the other members crash, or return ""."""
         if self._timing is None:
             return ""
+        if self.host is not None and self.host not in survivors:
+            return host_hazard(self.host)
         if self._timing.algorithm == "ffsplit" and 2 * len(survivors) < len(self._node_ids):
             return "ffsplit never votes for less than half of the node list"
         return self._timing.crash_hazard(tie_breaker_survives=self.favorite in survivors)

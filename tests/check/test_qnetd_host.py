@@ -1,0 +1,93 @@
+"""Tests what `check` reports if `net.host` is a cluster node or a loopback address."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+from votequorum_ipc.check import Bounds, Report, check
+from votequorum_ipc.check._advice.remedies import with_remedies
+from votequorum_ipc.check._rendering.failure_text import FailureText
+from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
+
+from .configurations import conf, run, write
+
+MOVE = "move corosync-qnetd to a machine outside the cluster"
+
+
+def with_qnetd(nodes: int, host: str, algorithm: str = "ffsplit", *lines: str) -> str:
+    votes = "votes: 1" if algorithm == "ffsplit" else ""
+    net = ("net {", f"host: {host}", f"algorithm: {algorithm}", "tls: off", "}")
+    return conf(nodes, "device {", "model: net", votes, *lines, *net, "}")
+
+
+def report_on(text: str) -> Report:
+    return check(parse_corosync_conf(text).cluster, bounds=Bounds(faults=1))
+
+
+def after_isolation(report: Report) -> dict[tuple[int, ...], tuple[int, ...]]:
+    return {failure.nodeids: failure.goes_on for failure in report.failures if failure.cut_off}
+
+
+@pytest.mark.parametrize("host", ["fd00::2", "FD00:0::2", "beta", "Beta."])
+def test_host_is_a_single_point_of_failure(host: str) -> None:
+    text = with_qnetd(2, host).replace("10.0.0.", "fd00::").replace("nodeid: 2", "nodeid: 2\nname: beta")
+    [bad] = report_on(text.replace("nodeid: 1", "nodeid: 1\nname: alpha")).bad
+    assert bad.text.startswith("single points of failure: node 2 (corosync-qnetd runs on node 2")
+
+
+def test_host_wins_a_split() -> None:
+    """An outside qnetd would vote for node 1, which is the tie breaker, and for the larger partition."""
+    assert after_isolation(report_on(with_qnetd(2, "10.0.0.2"))) == {(1,): (2,), (2,): (2,)}
+    assert after_isolation(report_on(with_qnetd(3, "10.0.0.3", "lms")))[(3,)] == (3,)
+
+
+def test_split_can_interrupt_quorum() -> None:
+    """The host's qnetd has to wait for the other node's heartbeats, as after a crash."""
+    report = report_on(with_qnetd(2, "10.0.0.2", "ffsplit", "sync_timeout: 2000"))
+    assert all(FailureText(report).is_interruption(each) for each in report.failures if each.cut_off)
+
+
+def test_cold_start_needs_the_host() -> None:
+    assert report_on(with_qnetd(2, "10.0.0.2")).cold_start == ((2,),)
+
+
+def test_four_nodes_survive_the_host() -> None:
+    assert report_on(with_qnetd(4, "10.0.0.2")).exit_code == 0
+
+
+@pytest.mark.parametrize("algorithm", ["ffsplit", "lms"])
+def test_remedy_moves_qnetd(algorithm: str) -> None:
+    [bad] = with_remedies(report_on(with_qnetd(2, "10.0.0.2", algorithm)), seconds=5).bad
+    assert [str(remedy) for remedy in bad.remedies] == [MOVE]
+
+
+def plan_margins(old: str, new: str, directory: Path) -> list[int]:
+    files = write(directory, old, "old.conf"), write(directory, new)
+    plan = json.loads(run("--json", "--faults", "1", "--from", *files).stdout)
+    return [step["survives"] for step in plan["steps"]]
+
+
+def test_qnetd_is_outside_until_its_host_joins(tmp_path: Path) -> None:
+    old, new = (with_qnetd(nodes, "10.0.0.3", "lms") for nodes in (2, 3))
+    assert plan_margins(old, new, tmp_path) == [1, 0]
+
+
+@pytest.mark.parametrize("host", ["10.0.0.1", "10.0.0.2"])
+def test_restart_leaves_the_host_critical(host: str, tmp_path: Path) -> None:
+    old = with_qnetd(3, host, "lms")
+    assert min(plan_margins(old, old + "system {\nsched_rr: no\n}\n", tmp_path)) == 0
+
+
+@pytest.mark.parametrize("host", ["127.0.0.1", "127.0.0.9", "::1", "localhost"])
+def test_loopback_is_assumed_to_be_a_tunnel(host: str) -> None:
+    report = report_on(with_qnetd(2, host))
+    assert report.exit_code == 0
+    assert f"(assuming that {host} is a tunnel to one corosync-qnetd outside the cluster)" in report.summary
+
+
+def test_loopback_is_no_node() -> None:
+    """Nodes with loopback addresses share one machine, so none of them takes qnetd with it."""
+    assert report_on(with_qnetd(2, "10.0.0.1").replace("10.0.0.", "127.0.0.")).exit_code == 0
