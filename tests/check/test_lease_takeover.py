@@ -42,10 +42,14 @@ class Store:
 
 @dataclass
 class Outage:
-    """The times at which no node had quorum after a failure, and whether that lasted until the end."""
+    """The times at which no node had quorum after a failure, and the nodes that had it at the end."""
 
     times: list[float] = field(default_factory=list)
-    is_permanent: bool = False
+    quorate: tuple[int, ...] = ()
+
+    @property
+    def is_permanent(self) -> bool:
+        return not self.quorate
 
     @property
     def seconds(self) -> float:
@@ -67,8 +71,8 @@ def simulate(config: ClusterConfig, schedule: list[Happening]) -> Outage:
 
     def observe(votes, cluster):
         nonlocal was_quorate
-        is_quorate = any(map(cluster.has_quorum, config.nodeids))
-        outage.is_permanent = not is_quorate
+        outage.quorate = tuple(filter(cluster.has_quorum, config.nodeids))
+        is_quorate = bool(outage.quorate)
         was_quorate = was_quorate or is_quorate
         if was_quorate and not is_quorate:
             outage.times.append(trio.current_time())
@@ -123,9 +127,8 @@ def test_report_matches_lease(nodes: int, votes: int | None, wait_for_all: bool)
 
     [flapping] = report.verdicts_on("flapping")
     expected = answer_for([outage for count, outage in crashes.items() if 2 * count < nodes])
-    if "until the split heals" in flapping.text:
-        minority = flapping.stories[0][-1].quorate
-        assert 2 * len(minority) < nodes
+    minority = config.nodeids[: (nodes - 1) // 2]
+    if minority and simulate(config, [Happening("partition", (minority,))]).quorate == minority:
         expected = "happens"
     # With wait_for_all, a returning node can block a majority too, which we don't simulate.
     if expected != "cannot happen" or not wait_for_all:
