@@ -29,11 +29,11 @@ class Store:
     newest: tuple[int, bytes] | None = None
 
     async def read(self):
-        async with simulated_request():
+        async with simulated_request(refused=OSError, timeout=None):
             return self.newest
 
     async def write(self, number, record):
-        async with simulated_request():
+        async with simulated_request(refused=OSError, timeout=None):
             if self.newest is not None and number <= self.newest[0]:
                 return False
             self.newest = (number, record)
