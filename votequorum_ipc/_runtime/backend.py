@@ -7,6 +7,7 @@ The backends use the trio or asyncio that the program has imported, so blocking 
 
 from __future__ import annotations
 
+import functools
 import sys
 import threading
 import time
@@ -18,7 +19,7 @@ from .asyncio_backend import AsyncioBackend
 from .backend_protocol import Backend, Scope
 from .forking import call_in_child
 from .run_lock import RunLock
-from .trio_backend import TrioBackend, has_default_clock, has_stopped_clock, random_clock_offset
+from .trio_backend import backend_of_run, has_default_clock, has_stopped_clock
 
 NO_LOOP: Final = (
     "no event loop is running: await this under trio.run() or asyncio.run(), or use the synchronous API in "
@@ -69,9 +70,10 @@ def _forget_other_threads() -> None:
 
 call_in_child(_forget_other_threads)
 
-_BACKEND_CLASSES: Final[dict[str, Callable[[], Backend]]] = {"trio": TrioBackend, "asyncio": AsyncioBackend}
-
-_loop_backends: Final[dict[str, Backend]] = {}
+_BACKEND_GETTERS: Final[dict[str, Callable[[], Backend]]] = {
+    "trio": backend_of_run,
+    "asyncio": functools.cache(AsyncioBackend),
+}
 
 
 def current() -> Backend:
@@ -85,9 +87,7 @@ def current() -> Backend:
     run = BLOCKING_RUNS.get(threading.get_ident())
     for loop in running_loops():
         if run is None or loop not in run.outer_loops:
-            if loop not in _loop_backends:
-                _loop_backends[loop] = _BACKEND_CLASSES[loop]()
-            return _loop_backends[loop]
+            return _BACKEND_GETTERS[loop]()
     if run is None:
         raise RuntimeError(NO_LOOP)
     return run.backend
@@ -155,7 +155,7 @@ def clock_offset() -> float:
     earlier run. A clock that the program has supplied, such as a mock clock, has no offset.
     """
     if can_wait() and current().name == "trio":
-        return random_clock_offset()
+        return backend_of_run().clock_offset
     return 0.0
 
 
@@ -210,7 +210,7 @@ async def shielded(seconds: float, function: Callable[..., Coroutine[Any, Any, o
 
     If the caller is cancelled in the meantime, trio delivers the cancellation at the next checkpoint. Under
     asyncio, this function raises `CancelledError` once `function` has finished, unless that would replace an
-    error; see `keep_error`. Does nothing unless we `can_wait`. A kill in `check_application` is not shielded.
+    error; see `keep_error`. Does nothing unless we `can_wait`.
     """
     if not can_wait():
         return

@@ -8,8 +8,7 @@ import select
 import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
-from types import TracebackType
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final
 
 from .._util.exception_groups import collapse_exception_group
 from .backend_protocol import INFINITY, Event, TaskGroup
@@ -31,60 +30,6 @@ def has_stopped_clock() -> bool:
     """Return whether trio runs with a `MockClock` that neither runs nor jumps automatically."""
     clock = trio.lowlevel.current_clock()
     return getattr(clock, "rate", None) == 0 and getattr(clock, "autojump_threshold", None) == INFINITY
-
-
-def random_clock_offset() -> float:
-    """Return the offset of trio's default clock, or 0 for any other clock."""
-    offset = _offset_of_run().get(None)
-    if offset is None:
-        offset = 0.0
-        if has_default_clock():
-            # A program's tests may have frozen `time.monotonic`.
-            offset = trio.current_time() - time.clock_gettime(time.CLOCK_MONOTONIC)
-        _offset_of_run().set(offset)
-    return offset
-
-
-@functools.cache
-def _offset_of_run() -> trio.lowlevel.RunVar[float | None]:
-    # Created on first use, because this module must not import trio.
-    return trio.lowlevel.RunVar("clock_offset")
-
-
-class Killable(Protocol):
-    """An application in `check_application`. The library must not delay the cancellation of a kill."""
-
-    is_killed: bool
-
-    def add_library_scope(self, scope: trio.CancelScope) -> None:
-        """Register a scope whose shield a kill must remove."""
-
-
-@functools.cache
-def killable_getter() -> trio.lowlevel.RunVar[Callable[[], Killable | None]]:
-    """Return the variable for a function that returns the current task's `Killable`, if there is one."""
-    # Created on first use, because this module must not import trio.
-    return trio.lowlevel.RunVar("killable_getter", default=lambda: None)
-
-
-def _current_killable() -> Killable | None:
-    get_killable = killable_getter().get()
-    return get_killable()
-
-
-class _PostponedCancellation(contextlib.suppress):
-    """Suppresses `Cancelled`, except for a kill. The scope stays cancelled."""
-
-    def __init__(self) -> None:
-        super().__init__(trio.Cancelled)
-        self._killable = _current_killable()
-
-    def __exit__(
-        self, error_type: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None
-    ) -> bool:
-        if self._killable is not None and self._killable.is_killed:
-            return False  # The application could catch the error in flight, and continue.
-        return super().__exit__(error_type, error, tb)
 
 
 def _call[*Args](function: Callable[[*Args], None], /, *args: *Args) -> None:
@@ -119,13 +64,18 @@ class _Edges:
 
 
 class TrioBackend:
-    """The trio implementation of `Backend`."""
+    """The trio implementation of `Backend`. Each call of `trio.run` has its own instance."""
 
     name: Final = "trio"
     edges: Final = _Edges
     unlocked: Final = contextlib.nullcontext
 
     def __init__(self) -> None:
+        self.clock_offset = 0.0
+        """The random offset of trio's default clock, or 0 for any other clock."""
+        if has_default_clock():
+            # A program's tests may have frozen `time.monotonic`.
+            self.clock_offset = trio.current_time() - time.clock_gettime(time.CLOCK_MONOTONIC)
         self.lock = trio.Lock
         self.event = trio.Event
         self.current_task = trio.lowlevel.current_task
@@ -147,11 +97,7 @@ class TrioBackend:
         return trio.CancelScope(deadline=trio.current_time() + seconds)
 
     async def shielded(self, function: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        scope = trio.CancelScope(shield=True)
-        killable = _current_killable()
-        if killable is not None:
-            killable.add_library_scope(scope)
-        with scope:
+        with trio.CancelScope(shield=True):
             await function()
 
     async def isolated[Result](self, function: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
@@ -160,8 +106,8 @@ class TrioBackend:
     def is_error_in_flight(self) -> bool:
         return sys.exception() is not None
 
-    def postpone_cancellation(self) -> contextlib.suppress:
-        return _PostponedCancellation()
+    def postpone_cancellation(self) -> contextlib.AbstractContextManager[object]:
+        return contextlib.suppress(trio.Cancelled)  # the scope stays cancelled
 
     async def suspend(self, waiter: Any, suspended: dict[Any, Any]) -> None:
         def abort(_: object) -> trio.lowlevel.Abort:
@@ -191,3 +137,19 @@ class TrioBackend:
     def closing(self, file: Any) -> None:
         with contextlib.suppress(RuntimeError):  # trio is not running, so no task is waiting
             trio.lowlevel.notify_closing(file)
+
+
+@functools.cache
+def backend_variable() -> trio.lowlevel.RunVar[TrioBackend | None]:
+    """Return the variable that holds the backend of each `trio.run`."""
+    # Created on first use, because this module must not import trio.
+    return trio.lowlevel.RunVar("backend", default=None)
+
+
+def backend_of_run() -> TrioBackend:
+    """Return the backend of the current `trio.run`, which is created on first use."""
+    backend = backend_variable().get()
+    if backend is None:
+        backend = TrioBackend()
+        backend_variable().set(backend)
+    return backend
