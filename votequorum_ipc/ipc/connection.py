@@ -188,7 +188,7 @@ class Connection:
             request = follow_up(response)
             if request is None:
                 return None
-            calls.append(self._sized_call(request, response_size))
+            calls.append(self._new_call(request, response_size))
             return calls[-1]
 
         calls[0].follow_up = prepare_follow_up
@@ -292,12 +292,6 @@ class Connection:
         if not isinstance(message, bytes):
             # Raise any TypeError here. An error in the transport would close the connection for all tasks.
             message = memoryview(message).tobytes()
-        return self._sized_call(message, response_size, deferred, undo)
-
-    def _sized_call(
-        self, message: bytes, response_size: int | None, deferred: bool = False, undo: Undo | None = None
-    ) -> PendingCall:
-        """Like `_new_call`, without the type check, whose error a follow-up could raise in another task."""
         limit = self._transport.max_request_size
         if len(message) > limit:
             raise TooBig(f"the message is {len(message)} bytes long, but the limit is {limit}")
