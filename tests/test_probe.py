@@ -1,17 +1,31 @@
 """Requests that were added in corosync 3 are never sent to corosync 2.x, which they would crash."""
 
+import contextlib
 import re
 import struct
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 import pytest
 import trio
 
 from harness.config import Config
+from harness.waiting import DEADLINE, eventually
 from tests.support import assert_no_leaks, error_code_of
-from votequorum_ipc import Cfg, Cmap, MessageError, NotSupported, Quorum, Votequorum, blocking
+from votequorum_ipc import (
+    Cfg,
+    Cmap,
+    InvalidParam,
+    MessageError,
+    NotSupported,
+    Quorum,
+    Timeout,
+    Votequorum,
+    blocking,
+)
 from votequorum_ipc.ipc import handshake
+from votequorum_ipc.ipc.call_order import CallOrder
 
 VERSION_2_KEY = "runtime.totem.pg.mrp.srp.mtt_rx_token"
 """Set by `corosync_totem_stats_init` in corosync 2.4."""
@@ -143,6 +157,36 @@ async def test_corosync_version_is_queried_only_once(shm_daemon, handshakes):
             for _ in range(20):
                 nursery.start_soon(error_code_of, vq.qdevice_get_extra_info(1))
     assert handshakes == ["votequorum", "cmap"]
+
+
+def test_threads_share_one_version_check(shm_daemon, handshakes):
+    """A thread that gives up doesn't disturb the others."""
+    with blocking.Votequorum.initialize() as vq, ThreadPoolExecutor(4) as pool:
+        with shm_daemon.frozen():
+            calls = [pool.submit(vq.qdevice_get_extra_info, 1) for _ in range(4)]
+            eventually(lambda: len(vq._lock.sleepers) == 3)  # The other thread waits for the handshake.
+            with pytest.raises(Timeout):
+                vq.qdevice_get_extra_info(1, timeout=0.001)
+        for call in calls:
+            with contextlib.suppress(InvalidParam):  # before corosync 3.2.0
+                call.result()
+    assert handshakes == ["votequorum", "cmap"]
+
+
+def test_interrupt_after_timeout_ends_the_turn(shm_daemon, monkeypatch):
+    """Otherwise, every later version check on this handle would hang."""
+    end = CallOrder._end
+
+    def interrupt_once(_order, _turn):
+        monkeypatch.setattr(CallOrder, "_end", end)
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(CallOrder, "_end", interrupt_once)
+    with blocking.Votequorum.initialize() as vq:
+        with shm_daemon.frozen(), pytest.raises(KeyboardInterrupt):
+            vq.qdevice_get_extra_info(1, timeout=0.05)
+        with contextlib.suppress(InvalidParam):  # before corosync 3.2.0
+            vq.qdevice_get_extra_info(1, timeout=DEADLINE)
 
 
 def test_unclosed_cfg_handle_warns_once(shm_daemon):

@@ -11,10 +11,10 @@ from collections.abc import Collection, Sequence
 from typing import Final
 
 from ._addresses import Address, sibling
-from ._runtime.backend import current
 from .cmap import COROSYNC_2_KEY, Cmap
 from .errors import InvalidParam, Library, NotSupported
 from .ipc import Connection
+from .ipc.call_order import CallOrder, Turn
 from .ipc.handshake import nothing_listens
 from .ipc.opening import connect_for
 from .types import Value
@@ -48,7 +48,7 @@ class DaemonProbe:
         self._address = address
         self._server_uids = server_uids
         self._keep_open = keep_open
-        self._lock = current().lock()
+        self._order = CallOrder(connection)
         self._cmap: Cmap | None = None
         self._facts: dict[str, Value] | None = None
         """The keys that can't change while the daemon runs. Empty if its cmap service can't be found."""
@@ -68,11 +68,15 @@ class DaemonProbe:
 
     async def learn(self) -> dict[str, Value]:
         """Read the keys that can't change, unless that has been done. Raises the same errors as `read`."""
+        if self._facts is not None:
+            return self._facts
+        await self._owner._check_connected()
+        return await self._order.run(self._learn_in_turn)
+
+    async def _learn_in_turn(self, turn: Turn) -> dict[str, Value]:
+        await self._order.hold(turn)
         if self._facts is None:
-            await self._owner._check_connected()
-            async with self._lock:
-                if self._facts is None:
-                    self._facts = await self._read_facts()
+            self._facts = await self._read_facts()
         return self._facts
 
     async def _read_facts(self) -> dict[str, Value]:

@@ -182,33 +182,6 @@ def test_forked_child_does_not_deadlock_on_handle(any_shm_daemon):
         assert os.waitpid(pid, 0)[1] == 0
 
 
-def test_backend_lock_is_fifo(pool):
-    run_lock, order = RunLock(), []
-
-    async def create():
-        return backend.current().lock(), backend.current().event()
-
-    async def enter(number):
-        async with lock:
-            await may_leave.wait()
-            order.append(number)
-
-    async def release():
-        may_leave.set()
-
-    lock, may_leave = run_blocking(create(), None, run_lock)
-    results = []
-    for number in range(4):
-        results.append(pool.submit(run_blocking, enter(number), DEADLINE, run_lock))
-        wait_for_sleepers(run_lock, number + 1)
-    with pytest.raises(Timeout):
-        run_blocking(enter(9), 0.001, run_lock)
-    run_blocking(release(), None, run_lock)
-    for result in results:
-        result.result(DEADLINE)
-    assert order == [0, 1, 2, 3]
-
-
 @pytest.mark.parametrize("cause", ["event", "interrupt", "close"])
 def test_blocked_thread_can_be_woken(pool, cause):
     """Another thread ends the wait by queuing an event, interrupting, or closing the connection."""

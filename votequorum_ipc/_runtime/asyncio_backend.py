@@ -23,6 +23,7 @@ from .._util.exception_groups import reraise
 from .asyncio_isolation import call_isolated, delivered_requests, withdraw_own_request
 from .backend_protocol import INFINITY, Event, TaskGroup
 from .borrowed import BorrowedModule
+from .event import SuspendingEvent
 from .polling import TemporaryEpoll
 
 if TYPE_CHECKING:
@@ -141,33 +142,6 @@ def _complete(future: asyncio.Future[None]) -> None:
     # A program may close its loop while tasks are still waiting. Nothing can wake them any more.
     if not future.done() and not future.get_loop().is_closed():
         future.set_result(None)
-
-
-class _Event:
-    """Like `asyncio.Event`, but `set` ignores the waiters of a closed loop."""
-
-    def __init__(self) -> None:
-        self._is_set = False
-        self._waiters: dict[asyncio.Future[None], None] = {}
-        """An ordered set, so that cancelling thousands of waiters stays fast."""
-
-    def set(self) -> None:
-        self._is_set = True
-        for future in list(self._waiters):
-            _complete(future)
-
-    def is_set(self) -> bool:
-        return self._is_set
-
-    async def wait(self) -> None:
-        if self._is_set:
-            return
-        future = asyncio.get_running_loop().create_future()
-        self._waiters[future] = None
-        try:
-            await future
-        finally:
-            del self._waiters[future]
 
 
 class _Lock:
@@ -359,7 +333,6 @@ class AsyncioBackend:
 
     name: Final = "asyncio"
     edges: Final = _Edges
-    event: Final = _Event
     lock: Final = _Lock
     tasks: Final = _Tasks
     postpone_cancellation: Final = _PostponedCancellation
@@ -368,6 +341,9 @@ class AsyncioBackend:
 
     def __init__(self) -> None:
         self._shielded_task = _define_shielded_task()
+
+    def event(self) -> SuspendingEvent:
+        return SuspendingEvent(self)
 
     def current_task(self) -> Hashable:
         return asyncio.current_task()

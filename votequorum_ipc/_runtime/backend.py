@@ -30,7 +30,7 @@ NO_LOOP: Final = (
 class BlockingRun:
     """The state of one call to `run_blocking`."""
 
-    __slots__ = ("backend", "is_finished", "is_waiting", "lock", "outer", "outer_loops", "postponed", "scope")
+    __slots__ = ("backend", "is_waiting", "lock", "outer", "outer_loops", "postponed", "scope")
 
     def __init__(self, backend: Backend, lock: RunLock | None, outer: BlockingRun | None) -> None:
         self.backend = backend
@@ -44,7 +44,6 @@ class BlockingRun:
         """The innermost cancel scope."""
         self.is_waiting = False
         """True while the thread is waiting and has released `lock`."""
-        self.is_finished = False
         self.postponed: Callable[[], None] | None = None
         """A function to call as soon as the thread releases `lock`. A signal handler sets this when it can't
         close the handle right away."""

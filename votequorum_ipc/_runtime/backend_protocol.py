@@ -72,7 +72,7 @@ class Backend(Protocol):
 
     @property
     def lock(self) -> Callable[[], AbstractAsyncContextManager[object]]:
-        """A callable that creates a fair lock, like `trio.Lock`."""
+        """A callable that creates a fair lock, like `trio.Lock`. Blocking calls must use a `CallOrder`."""
 
     @property
     def event(self) -> Callable[[], Event]:

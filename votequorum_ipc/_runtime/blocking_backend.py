@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Any, Final, Self
 from ..errors import BadHandle, Busy, Timeout, is_system_error
 from .backend import BLOCKING_RUNS, NO_LOOP, BlockingRun
 from .backend_protocol import INFINITY, Edges, Event, TaskGroup
+from .event import SuspendingEvent
 from .forking import notice_fork
 from .polling import OneShotFlag, PollableFlag, new_poller
 from .run_lock import RunLock
@@ -39,6 +40,8 @@ _MAX_WAIT: Final = 86400.0
 
 _POLL_INTERVAL: Final = 0.005
 """How often to poll, in seconds, when no other thread is able to wake the caller."""
+
+_REQUIRES_LOOP: Final = "this function requires an event loop (trio or asyncio)"
 
 _REENTRANT_CALL: Final = (
     "a signal handler interrupted a call on this handle, and a thread can only make one call at a time; "
@@ -174,7 +177,6 @@ def _run[T](
         # CPython only checks for signals at function calls and when a loop jumps back to its start. The
         # statements below are ordered so that all of them take effect even if a signal handler raises an
         # exception at one of those points.
-        run.is_finished = True
         try:
             if lock is not None:
                 lock.release()
@@ -385,95 +387,19 @@ class _Sleeper:
             self._lock.release()
 
 
-def _suspend(waiter: Hashable, suspended: dict[Any, Callable[[], None]]) -> None:
-    run = _current_run()
-    if run.lock is None:
-        # No other thread shares the connection, so we must be in a signal handler that interrupted another
-        # call. Waiting for that call would deadlock.
-        raise Busy(_REENTRANT_CALL)
-    _sleep_until_woken(waiter, suspended)
-
-
-def _sleep_until_woken(waiter: Hashable, suspended: dict[Any, Callable[[], None]]) -> None:
-    run = _current_run()
-    if _runs_with_lock(run.outer, run.lock):
-        # A signal handler is closing the handle. The call that it interrupted can't wake us, because that
-        # call won't resume until the handler returns. We have to poll instead.
-        _block(_sleep, _POLL_INTERVAL)
-        return
-    sleeper = _Sleeper()
-    try:
-        suspended[waiter] = sleeper.wake
-        _block(sleeper.poll, wake=sleeper.wake)
-    finally:
-        suspended.pop(waiter, None)
-
-
-class _Event:
-    """A one-shot event for one thread, or for the threads that share a `RunLock`."""
-
-    def __init__(self) -> None:
-        self._is_set = False
-        self.waiters: dict[Any, Callable[[], None]] = {}
-
-    def set(self) -> None:
-        self._is_set = True
-        for wake in list(self.waiters.values()):
-            wake()
-
-    def is_set(self) -> bool:
-        return self._is_set
-
-    async def wait(self) -> None:
-        run = _current_run()
-        while not self._is_set:
-            if run.outer is None:
-                # Only a nested call can be reentrant. The outermost call may wait even without a `RunLock`.
-                _sleep_until_woken(run, self.waiters)
-            else:
-                _suspend(run, self.waiters)
-
-
-class _Lock:
-    """A fair lock for the threads that share a `RunLock`.
-
-    Unlike the `RunLock`, this lock stays held while its owner waits.
-    """
-
-    def __init__(self) -> None:
-        self._queue: list[BlockingRun] = []
-        self._waiters: dict[Any, Callable[[], None]] = {}
-
-    async def __aenter__(self) -> None:
-        run = _current_run()
-        try:
-            self._queue.append(run)
-            while self._owner() is not run:
-                _suspend(run, self._waiters)
-        except BaseException:
-            await self.__aexit__()
-            raise
-
-    async def __aexit__(self, *exc_info: object) -> None:
-        self._queue.remove(_current_run())
-        wake = self._waiters.get(self._owner())
-        if wake is not None:
-            wake()
-
-    def _owner(self) -> BlockingRun | None:
-        # If KeyboardInterrupt is raised at the start of __aexit__(), a finished run is left in the queue.
-        self._queue = [run for run in self._queue if not run.is_finished]
-        return self._queue[0] if self._queue else None
-
-
 class BlockingBackend:
     """A `Backend` that blocks the calling thread."""
 
     name: Final = "blocking"
-    lock: Final = _Lock
-    event: Final = _Event
     unlocked: Final = _Unlocked
     current_time = staticmethod(time.monotonic)
+
+    def lock(self) -> AbstractAsyncContextManager[object]:
+        # A signal handler could raise at the start of `__aexit__`, and leave the lock held.
+        raise RuntimeError(_REQUIRES_LOOP)
+
+    def event(self) -> SuspendingEvent:
+        return SuspendingEvent(self)
 
     def current_task(self) -> Hashable:
         return threading.get_ident()
@@ -533,16 +459,31 @@ class BlockingBackend:
         return _SharedEdges(epoll)
 
     async def suspend(self, waiter: Any, suspended: dict[Any, Any]) -> None:
-        _suspend(waiter, suspended)
+        run = _current_run()
+        if run.lock is None and run.outer is not None:
+            # No other thread shares the connection, so we must be in a signal handler that interrupted
+            # another call. Waiting for that call would deadlock.
+            raise Busy(_REENTRANT_CALL)
+        if _runs_with_lock(run.outer, run.lock):
+            # A signal handler is closing the handle. The call that it interrupted can't wake us, because that
+            # call won't resume until the handler returns. We have to poll instead.
+            _block(_sleep, _POLL_INTERVAL)
+            return
+        sleeper = _Sleeper()
+        try:
+            suspended[waiter] = sleeper.wake
+            _block(sleeper.poll, wake=sleeper.wake)
+        finally:
+            suspended.pop(waiter, None)
 
     def resume(self, wake: Callable[[], None]) -> None:
         wake()
 
     def tasks(self) -> AbstractAsyncContextManager[TaskGroup]:
-        raise RuntimeError("this function requires an event loop (trio or asyncio)")
+        raise RuntimeError(_REQUIRES_LOOP)
 
     async def wait_for_any(self, connections: Sequence[Any], interrupt: Event | None) -> None:
-        assert interrupt is None or isinstance(interrupt, _Event)
+        assert interrupt is None or isinstance(interrupt, SuspendingEvent)
         while not any(connection.has_news() for connection in connections):
             if interrupt is not None and interrupt.is_set():
                 return
@@ -552,7 +493,7 @@ class BlockingBackend:
         pass  # there is no event loop to notify
 
 
-def _wait_for_edges(connections: Sequence[Any], interrupt: _Event | None) -> None:
+def _wait_for_edges(connections: Sequence[Any], interrupt: SuspendingEvent | None) -> None:
     """Wait for an epoll event on any connection, or for `interrupt`. May return spuriously."""
     run = _current_run()
     fds = [connection.epoll.fileno() for connection in connections]

@@ -51,12 +51,13 @@ class CallOrder:
     async def _run[*Args, T](self, function: Callable[[Turn, *Args], Awaitable[T]], *args: *Args) -> T:
         turn = Turn(object())
         try:
-            result = await function(turn, *args)
-            self._end(turn)
+            try:
+                return await function(turn, *args)
+            finally:
+                self._end(turn)
         except BaseException:
             self._end(turn)  # a signal handler may have interrupted the first attempt
             raise
-        return result
 
     async def wait(self, turn: Turn) -> None:
         """Wait until no earlier call is delayed. The caller must then send its request without waiting."""
