@@ -348,6 +348,9 @@ class AsyncioBackend:
     def current_task(self) -> Hashable:
         return asyncio.current_task()
 
+    def closable_loop(self) -> asyncio.AbstractEventLoop | None:
+        return asyncio._get_running_loop()
+
     def current_time(self) -> float:
         return asyncio.get_running_loop().time()
 

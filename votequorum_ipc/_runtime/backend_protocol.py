@@ -11,6 +11,8 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from typing import TYPE_CHECKING, Any, Final, Protocol, Self
 
 if TYPE_CHECKING:
+    from asyncio import AbstractEventLoop
+
     from _typeshed import HasFileno
 
 
@@ -80,6 +82,9 @@ class Backend(Protocol):
 
     def current_task(self) -> Hashable:
         """Return an object that identifies the calling task, thread or greenlet."""
+
+    def closable_loop(self) -> AbstractEventLoop | None:
+        """Return the running loop if a program can close it before its tasks finish, as asyncio allows."""
 
     def current_time(self) -> float:
         """Return the time on the loop's clock, in seconds."""

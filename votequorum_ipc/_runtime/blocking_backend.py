@@ -404,6 +404,9 @@ class BlockingBackend:
     def current_task(self) -> Hashable:
         return threading.get_ident()
 
+    def closable_loop(self) -> None:
+        return None
+
     async def sleep(self, seconds: float) -> None:
         if seconds > 0:
             _block(_sleep, seconds)

@@ -92,6 +92,9 @@ class TrioBackend:
         self.call_protected = trio.lowlevel.enable_ki_protection(_call)
         self.await_protected = trio.lowlevel.enable_ki_protection(_await)
 
+    def closable_loop(self) -> None:
+        return None
+
     def move_on_after(self, seconds: float) -> trio.CancelScope:
         # trio.move_on_after() rejects negative timeouts.
         return trio.CancelScope(deadline=trio.current_time() + seconds)

@@ -18,9 +18,13 @@ from __future__ import annotations
 import collections
 import itertools
 from collections.abc import Awaitable, Callable
-from typing import Any, Final, NewType
+from typing import TYPE_CHECKING, Any, Final, NewType
 
 from .connection import Connection
+from .waiting import reject_closed_loop
+
+if TYPE_CHECKING:
+    from asyncio import AbstractEventLoop
 
 Turn = NewType("Turn", object)
 """Identifies a call."""
@@ -43,12 +47,16 @@ class CallOrder:
         """For each delayed call, oldest first: whether it keeps delaying the others once its turn comes."""
         self._suspended: dict[Turn, Any] = {}
         """The backend's resume token for each call that is waiting for its turn."""
+        self._loop: AbstractEventLoop | None = None
+        """The asyncio loop of the unfinished calls."""
 
     def run[*Args, T](self, function: Callable[[Turn, *Args], Awaitable[T]], *args: *Args) -> Awaitable[T]:
         """Await `function(turn, *args)`. The turn ends when the function exits."""
         return self._backend.await_protected(self._run, function, *args)
 
     async def _run[*Args, T](self, function: Callable[[Turn, *Args], Awaitable[T]], *args: *Args) -> T:
+        if not self._sending and not self._delayed:
+            self._loop = self._backend.closable_loop()
         turn = Turn(object())
         try:
             try:
@@ -92,6 +100,7 @@ class CallOrder:
     async def _wait_until_first(self, turn: Turn, *, is_exclusive: bool) -> None:
         if self._delayed:
             await self._connection._check_connected()  # in a forked child, earlier calls never finish
+            await reject_closed_loop(self._loop, self._backend)
         self._delayed[turn] = is_exclusive
         while self._first() is not turn:
             await self._backend.suspend(turn, self._suspended)
