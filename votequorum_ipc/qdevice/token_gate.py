@@ -7,13 +7,9 @@ The proof is a probe of two cpg joins, one after the other. The first node of an
 `totem.hold`, and can still pass it on after a fault, so one join proves little. The second needs a token that
 has passed every node since the first.
 
-A probe only counts for the vote that started it, because the network may fail during the next decision. On a
-slow ring or in a slow event loop, however, no probe is ever in time. From the second probe on, a late join
-therefore lets the next round's yes through. See "Holding back a yes" in docs/reference/api/qdevice.md.
-
-While the nodes synchronize, corosync refuses joins, so a yes passes without proof. totem then uses a separate
-queue, whose messages precede the polls for any later ring. Only a vote from the last token rotation of the
-synchronization can end up in the regular queue.
+A probe only counts for the vote that started it, because the network may fail during the next decision. The
+last section of `TokenGate` lists the exemptions from that rule. "Holding back a yes" in
+docs/reference/api/qdevice.md lists the windows that they leave.
 
 This favors safety over availability. A device on the winning side that votes no during a fault can't change
 back to yes in time, so corosync restores the no.
@@ -48,7 +44,9 @@ class TokenGate:
         self._probe = probe
         self._votequorum = votequorum
         self._schedule = schedule
-        self._open_until = -math.inf
+        self._exempt_until = -math.inf
+        self._inherited_until = -math.inf
+        """The latest time at which a predecessor's yes can expire."""
         self._cpg: Connection | None = None
         """The connection of the pending join."""
         self._pending_at = -math.inf
@@ -63,25 +61,19 @@ class TokenGate:
         return self._cpg is not None
 
     def is_open(self) -> bool:
-        """Check on a pending probe, and return whether a change to yes may be sent now."""
+        """Check on a pending probe, and return whether an exemption lets a change to yes through now."""
         if self.is_pending:
             if self._has_probe_ended():
                 self._end_probe()
             else:
                 self._pending_at = steady_time()
-        return steady_time() < self._open_until
-
-    def open_until(self, deadline: float) -> None:
-        """Let the next vote through if it is cast before the deadline, and stop waiting for a probe."""
-        self._open_until = deadline
-        self._cpg = None
-        for waiter in self._waiters:
-            waiter.set()
+        return steady_time() < self._exempt_until
 
     def require_probe(self) -> None:
-        """Discard any proof, so that the next change to yes needs a new one."""
-        self.open_until(-math.inf)
+        """End any exemption, so that the next change to yes needs a new probe."""
+        self._inherited_until = -math.inf
         self._probes = 0
+        self._stop_waiting(exempt_until=-math.inf)
 
     async def probe(self, deadline: float) -> bool:
         """Return whether a new probe completes in time for a vote's deadline. If not, it may stay pending."""
@@ -120,8 +112,7 @@ class TokenGate:
         if silence.cancelled_caught and self._probes == 1:
             return  # corosync may be paused, which also stops the token. Give cpg a second chance.
         if cpg is None:
-            # Either cpg is unavailable, or the nodes are synchronizing.
-            self.open_until(steady_time() + self._schedule.timeouts.timeout)
+            self._exempt_without_join()
         elif not self.is_open():  # Another task may have seen a new ring by now.
             self._cpg = cpg
             self._pending_at = steady_time()
@@ -131,15 +122,44 @@ class TokenGate:
                     await self.wait_for_news()
 
     def _end_probe(self) -> None:
-        """Stop waiting, and keep the proof for the next round, unless this was the first probe."""
         if self._probes == 1:
-            self.open_until(-math.inf)
+            self._stop_waiting(exempt_until=-math.inf)
         else:
-            # Any loop that keeps the device alive casts its next vote in this time.
-            self.open_until(self._pending_at + self._schedule.timeouts.timeout)
+            self._exempt_after_repeated_probe()
 
     def _has_probe_ended(self) -> bool:
         try:
             return self._probe.has_completed()
         except CsError:
             return True
+
+    def _stop_waiting(self, *, exempt_until: float) -> None:
+        """Discard any pending probe, and replace the exemption."""
+        self._exempt_until = exempt_until
+        self._cpg = None
+        for waiter in self._waiters:
+            waiter.set()
+
+    # --- When a change to yes needs no probe of its own, and for how long ---
+    # The next vote ends an exemption early. Any loop that keeps the device alive votes within `timeout`.
+
+    def exempt_inherited_yes(self) -> None:
+        """Our first yes only repeats a predecessor's, and holding it back would withdraw that."""
+        self._inherited_until = steady_time() + self._schedule.timeouts.timeout
+        self._stop_waiting(exempt_until=self._inherited_until)
+
+    def exempt_vote_for_new_ring(self) -> None:
+        """The nodes synchronize for as long as the ring waits for our vote.
+
+        totem then uses a separate queue, whose messages precede the polls for any later ring. Only a vote
+        from the last token rotation of the synchronization can end up in the regular queue.
+        """
+        self._stop_waiting(exempt_until=max(self._schedule.ring_waits_until, self._inherited_until))
+
+    def _exempt_without_join(self) -> None:
+        """Either corosync refuses joins because the nodes are synchronizing, or cpg is unavailable."""
+        self._stop_waiting(exempt_until=steady_time() + self._schedule.timeouts.timeout)
+
+    def _exempt_after_repeated_probe(self) -> None:
+        """On a slow ring or in a slow event loop, no probe is ever in time for its own vote."""
+        self._stop_waiting(exempt_until=self._pending_at + self._schedule.timeouts.timeout)
