@@ -75,13 +75,13 @@ async def test_ring_that_forms_during_first_query_is_seen(start_cluster, monkeyp
     cluster = start_cluster(five_nodes(knet=False))
     node = cluster[4]
     log_size = len(node.log_text())
-    is_intact = RingCheck.is_intact
+    run_check = RingCheck.run
 
     async def overtaken(*args):
         await eventually_async(lambda: "A new membership" in node.log_text()[log_size:])
-        return await is_intact(*args)
+        return await run_check(*args)
 
-    monkeypatch.setattr(RingCheck, "is_intact", overtaken)
+    monkeypatch.setattr(RingCheck, "run", overtaken)
     with node.namespace(), FaultyCable(cluster.switch, 4, 5) as cable:
         cable.set(0, SLOW)
         await eventually_async(lambda: "entering RECOVERY" in node.log_text()[log_size:])

@@ -265,16 +265,16 @@ async def test_status_omits_node_that_leaves_mid_query(
 
 async def test_discarded_first_query_is_not_baseline(monkeypatch: pytest.MonkeyPatch) -> None:
     """Node 3 leaves before the first status is returned, so its votes must be reported when it rejoins."""
-    is_intact = ring_check.RingCheck.is_intact
+    run_check = ring_check.RingCheck.run
     steps = [lambda: cluster.kill(3)]
 
     async def overtaken(*args: Any) -> bool:
         if steps:
             steps.pop()()
             await trio.testing.wait_all_tasks_blocked()
-        return await is_intact(*args)
+        return await run_check(*args)
 
-    monkeypatch.setattr(ring_check.RingCheck, "is_intact", overtaken)
+    monkeypatch.setattr(ring_check.RingCheck, "run", overtaken)
     changes: list[Change] = []
     async with (
         simulated_cluster(3) as cluster,
@@ -417,11 +417,11 @@ async def test_late_status_is_rejected(autojump_clock, cluster, monkeypatch, del
 
     async def slow_check(ring_id, failover):
         await trio.sleep(delay)
-        return True
+        return ring_check.RingHealth(is_intact=True, has_statistics=True)
 
     async with open_follower(cluster.address(1)) as follower:
         await follower.read()
-        monkeypatch.setattr(follower.ring_check, "is_intact", slow_check)
+        monkeypatch.setattr(follower.ring_check, "run", slow_check)
         assert await follower.poll(deferred_after=60, max_age=max_age) is Retry.LATE
 
 

@@ -247,13 +247,13 @@ async def test_outdated_token_statistic_causes_no_false_alarm(autojump_clock, cl
 
 async def test_partition_during_status_query_is_detected(autojump_clock, monkeypatch):
     """The statistics are read after the status, which may be outdated by then."""
-    is_intact = RingCheck.is_intact
+    run_check = RingCheck.run
 
     async def overtaken(*args):
         cluster.partition({1}, {2, 3})
-        return await is_intact(*args)
+        return await run_check(*args)
 
-    monkeypatch.setattr(RingCheck, "is_intact", overtaken)
+    monkeypatch.setattr(RingCheck, "run", overtaken)
     async with simulated_cluster(3) as cluster:
         assert not (await cluster_status(cluster.address(1))).quorate
 

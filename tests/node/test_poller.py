@@ -9,7 +9,7 @@ import trio.testing
 
 from tests.node.support import TOKEN_AGE
 from votequorum_ipc import Timeout
-from votequorum_ipc.node._following.ring_check import RingCheck
+from votequorum_ipc.node._following.ring_check import RingCheck, RingHealth
 from votequorum_ipc.node._watching.absence import Absence
 from votequorum_ipc.node._watching.poller import Poller
 from votequorum_ipc.node._watching.timeouts import DEFAULT_TIMEOUT
@@ -52,9 +52,9 @@ async def test_slow_query_shortens_validity(autojump_clock, poller, monkeypatch)
 
     async def slow_check(*args):
         await trio.sleep(2)
-        return True
+        return RingHealth(is_intact=True, has_statistics=True)
 
-    monkeypatch.setattr(RingCheck, "is_intact", slow_check)
+    monkeypatch.setattr(RingCheck, "run", slow_check)
     assert (await poller.query(relied_on=None)).quorate
     await trio.sleep(1)
     assert not poller.is_up_to_date()
@@ -72,9 +72,9 @@ async def test_late_responses_blame_the_program(autojump_clock, poller, monkeypa
 
     async def slow_check(*args):
         await trio.sleep(4)
-        return True
+        return RingHealth(is_intact=True, has_statistics=True)
 
-    monkeypatch.setattr(RingCheck, "is_intact", slow_check)
+    monkeypatch.setattr(RingCheck, "run", slow_check)
     assert await poller.query(relied_on=None) is None
     assert await poller.query(relied_on=None) is None
     error = await poller.query(relied_on=None)

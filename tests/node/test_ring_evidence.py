@@ -37,7 +37,8 @@ class Node:
         self.joins = dict.fromkeys(self.joins, True)
 
     async def is_intact(self, ring=RING):
-        return await self.check.is_intact(ring, FAILOVER)
+        self.health = await self.check.run(ring, FAILOVER)
+        return self.health.is_intact
 
 
 class Probe:
@@ -125,7 +126,7 @@ async def test_token_after_pause_has_to_settle(autojump_clock, node):
 async def test_token_is_lost_after_timeout(autojump_clock, node, overflow, age, is_lost):
     node.statistics[TOKEN_AGE] = overflow + age
     assert await node.is_intact() is not is_lost
-    assert node.check.has_lost_token is is_lost
+    assert node.health.has_lost_token is is_lost
 
 
 @pytest.mark.parametrize(("interval", "is_intact"), [(3, True), (4, False)])
@@ -167,9 +168,9 @@ async def test_statistics_are_read_again_after_error(autojump_clock, node):
     node.statistics[TOKEN_AGE] = 9000
     with mock.patch.object(node, "get_all", side_effect=Library):
         assert await node.is_intact()
-    assert not node.check.is_informed
+    assert not node.health.has_statistics
     assert not await node.is_intact()
-    assert node.check.is_informed
+    assert node.health.has_statistics
 
 
 async def test_closed_connection_is_no_evidence(autojump_clock, node):

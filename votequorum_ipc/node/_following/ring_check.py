@@ -25,8 +25,10 @@ Sources: corosync's exec/main.c, exec/stats.c and exec/totemsrp.c.
 
 from __future__ import annotations
 
+import enum
 import time
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import Final
 
 from ..._runtime.backend import steady_time
@@ -54,30 +56,41 @@ _TOKEN_COUNT_KEY: Final = "stats.srp.orf_token_rx"
 _NEWEST_MISS_KEY: Final = "stats.schedmiss.0.timestamp"
 
 
-class RingCheck:
-    """Tracks the health of one corosync process's ring.
+@dataclass(frozen=True, slots=True)
+class RingHealth:
+    """The result of one check."""
 
-    `has_lost_token` and `is_informed` are state, not results of `is_intact`. A query still relies on them if
-    it skips the check, or if corosync defers one of the check's requests.
-    """
+    is_intact: bool
+    """True, unless the statistics show a lost token, a pause, or that the next ring is forming."""
+    has_lost_token: bool = False
+    has_statistics: bool = False
+    """Whether the check could read the statistics."""
+
+
+class _Doubt(enum.Enum):
+    """Why the ring needs a probe."""
+
+    NONE = enum.auto()
+    MAY_HAVE_LEFT = enum.auto()
+    """corosync has paused, or a recovery may have been running when we first saw the ring."""
+    HAS_LEFT = enum.auto()
+    """totem has started a recovery since we first saw the ring, so another ring is certain to follow."""
+
+
+class RingCheck:
+    """Tracks the health of one corosync process's ring."""
 
     def __init__(self, services: Services) -> None:
         self.pauses = PauseDetector()
-        self.has_lost_token = False
-        """Whether the token was lost at the last check."""
-        self.is_informed = False
-        """Whether the last check could read the statistics."""
         self._services = services
-        self._has_statistics = True
+        self._has_stats_map = True
         """False if the daemon is too old to have the stats map."""
         self._overdue = OverdueToken()
         self._ring_id: RingId | None = None
         """The ring of the last check that could read the statistics."""
         self._recoveries = 0
         """The value of `_RECOVERY_COUNT_KEY` at that check."""
-        self._has_left_ring = False
-        """Whether totem has started a recovery since we first saw the ring."""
-        self._needs_probe = False
+        self._doubt = _Doubt.NONE
         self._probe = TokenProbe(services)
         self._wakeup = TokenProbe(services)
         """A join that only makes the token move. It proves nothing, because it may predate another pause."""
@@ -89,23 +102,20 @@ class RingCheck:
         finally:
             await self._wakeup.aclose()
 
-    async def is_intact(self, ring_id: RingId, failover: FailoverTimes) -> bool:
-        """Return True, unless the statistics show a lost token, a pause, or that the next ring is forming."""
+    async def run(self, ring_id: RingId, failover: FailoverTimes) -> RingHealth:
+        """Check the ring that corosync reports."""
         # The recovery count comes after the token age, which a recovery resets.
         keys = [_TOKEN_AGE_KEY, _NEWEST_MISS_KEY, _RECOVERY_COUNT_KEY]
         if ring_id != self._ring_id:
             keys += _RECOVERY_END_KEYS
         values = await self._read_statistics(keys)
-        self.is_informed = bool(values)
         await self._track_recoveries(ring_id, values)
         is_suspect = await self._check_pauses(ring_id, values.get(_NEWEST_MISS_KEY), failover)
         token = await self._check_token(values.get(_TOKEN_AGE_KEY), failover)
-        self.has_lost_token = token is Token.LOST
-        if is_suspect or token is not Token.CIRCULATING:
-            return False
-        if self._needs_probe and self.is_informed:
-            return await self._passes_probe()
-        return True
+        is_intact = token is Token.CIRCULATING and not is_suspect
+        if is_intact and values and self._doubt is not _Doubt.NONE:
+            is_intact = await self._passes_probe()
+        return RingHealth(is_intact, has_lost_token=token is Token.LOST, has_statistics=bool(values))
 
     # --- Recoveries and the probe ---
 
@@ -117,18 +127,19 @@ class RingCheck:
         if ring_id != self._ring_id:
             await self._probe.reset()
             ends = [values.get(key) for key in _RECOVERY_END_KEYS]
-            self._needs_probe = recoveries > sum(count for count in ends if isinstance(count, int))
-            self._has_left_ring = False
+            is_recovering = recoveries > sum(count for count in ends if isinstance(count, int))
+            self._doubt = _Doubt.MAY_HAVE_LEFT if is_recovering else _Doubt.NONE
         elif recoveries not in (0, self._recoveries):
             # A lower count also includes a new recovery, because clearing the statistics resets it to 0.
             await self._doubt_ring()
-            self._has_left_ring = True
+            self._doubt = _Doubt.HAS_LEFT
         self._ring_id = ring_id
         self._recoveries = recoveries
 
     async def _doubt_ring(self) -> None:
         """Require a probe that starts after this call."""
-        self._needs_probe = True
+        if self._doubt is _Doubt.NONE:
+            self._doubt = _Doubt.MAY_HAVE_LEFT
         await self._probe.reset()
 
     async def _passes_probe(self) -> bool:
@@ -140,10 +151,9 @@ class RingCheck:
             raise
         except CsError:
             # Without cpg, only a doubt that the next ring is certain to end may count.
-            if self._has_left_ring:
+            if self._doubt is _Doubt.HAS_LEFT:
                 return False
-        self._needs_probe = False
-        self._has_left_ring = False
+        self._doubt = _Doubt.NONE
         await self._probe.reset()
         return True
 
@@ -219,14 +229,14 @@ class RingCheck:
 
     async def _read_statistics(self, keys: Sequence[str]) -> dict[str, Value]:
         """Return values from the stats map, omitting those that are unavailable."""
-        if not self._has_statistics:
+        if not self._has_stats_map:
             return {}
         try:
             return await self._services.statistics.call(lambda stats: stats.get_all(keys))
         except BadHandle:
             raise
         except NotSupported:
-            self._has_statistics = False
+            self._has_stats_map = False
             return {}
         except CsError:
             return {}

@@ -321,13 +321,13 @@ class Poller:
         """Return how long to wait for a pending decision: not at all, if `relied_on` may be broken."""
         follower = self._follower.current
         assert follower is not None
-        check = follower.ring_check
         # Until a device has voted on the new ring, `getinfo` can deny quorum even on the winning side.
         has_lost_quorum = not result.status.quorate_before
-        if relied_on is not None and (has_lost_quorum or check.pauses.is_suspect(now)):
+        if relied_on is not None and (has_lost_quorum or follower.ring_check.pauses.is_suspect(now)):
             return 0
         # A program that sets its own timeout has chosen how long to wait for a failover.
-        if relied_on == result.status.ring_id and check.has_lost_token and self._timeouts.is_default:
+        has_lost_token = follower.ring_health.has_lost_token
+        if relied_on == result.status.ring_id and has_lost_token and self._timeouts.is_default:
             return 0
         return result.max_wait
 
