@@ -11,7 +11,8 @@ Each daemon runs on its own simulated host, which cleans up after itself.
 - `keeper` is the process that holds a host's namespaces and starts its daemon.
 - `host` is the interface that tests use to control a host.
 - `daemon` runs one corosync daemon on a host.
-- `valgrind` runs that daemon under valgrind.
+- `logs` reads a log while it grows, and parses corosync's lines.
+- `valgrind` runs a daemon under valgrind.
 - `switch` is the network between hosts.
 - `faulty_cable` adds delays, packet loss and outages to a link between two nodes.
 - `cluster` connects several daemons through a network that tests can partition.

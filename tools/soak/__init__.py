@@ -25,5 +25,5 @@ Modules:
 client    the client process that runs on each node
 history   derives the expected events from a daemon's log, and compares histories with them
 chaos     injects the faults and checks the invariants
-report    the counters, the progress display and the final report
+report    the counters and the final report
 """

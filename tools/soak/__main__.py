@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import argparse
-import os
 import random
 import sys
 import tempfile
 from pathlib import Path
 
-from harness import leftovers, requirements
+from tools.long_run import EXIT_VIOLATION, display, prepare_machine
 
 from .chaos import soak
-from .report import Report, display
+from .report import Report
 
 
 def main() -> int:
@@ -21,18 +20,14 @@ def main() -> int:
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 32), help="seed for the faults")
     parser.add_argument("--keep", type=Path, help="keep the logs and client reports in this directory")
     args = parser.parse_args()
-    os.environ["PATH"] = os.pathsep.join([os.environ.get("PATH", os.defpath), "/usr/sbin", "/sbin"])
-    if reason := requirements.missing():
-        print(f"cannot run the soak test: {reason}", file=sys.stderr)
-        return 2
-    leftovers.reap()
+    prepare_machine("the soak test")
     report = Report(args.minutes, args.seed)
     with tempfile.TemporaryDirectory() as temporary, display(report):
         directory = args.keep or Path(temporary)
         directory.mkdir(parents=True, exist_ok=True)
         soak(report, directory)
     print(report.text())
-    return 1 if report.violations else 0
+    return EXIT_VIOLATION if report.violations else 0
 
 
 if __name__ == "__main__":

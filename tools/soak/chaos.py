@@ -22,6 +22,7 @@ from harness.cluster import Cluster, cluster, three_nodes
 from harness.config import Config, Device
 from harness.daemon import Daemon
 from harness.host import ROOT
+from harness.logs import GrowingFile
 from harness.waiting import DeadlineError, eventually
 
 from .client import Source
@@ -71,7 +72,7 @@ class Client:
         self.name = f"node {node.nodeid}, client {number} ({'asyncio' if number % 2 else 'trio'})"
         self._output = directory / f"client-{node.nodeid}-{number}.json"
         self._errors = directory / f"client-{node.nodeid}-{number}.err"
-        self._offset = 0
+        self._reports = GrowingFile(self._output)
         self.checks: list[dict[str, Any]] = []
         self.quorate: dict[str, bool | None] = {source.value: None for source in Source}
         """Whether each source last reported quorum; None if unknown."""
@@ -91,12 +92,7 @@ class Client:
 
     def reports(self) -> Iterator[dict[str, Any]]:
         """Yield the reports that the client has written since the last call."""
-        with self._output.open("rb") as output:
-            output.seek(self._offset)
-            new = output.read()
-        complete = new[: new.rfind(b"\n") + 1]
-        self._offset += len(complete)
-        for line in complete.splitlines():
+        for line in self._reports.new_lines():
             message = json.loads(line)
             if message["kind"] == "check":
                 self.checks.append(message)

@@ -11,21 +11,23 @@ This yields a sequence of events for each run of corosync. A history must be a c
 from __future__ import annotations
 
 import math
-import re
-import time
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-_LINE = re.compile(rb"^(\w{3} \d\d \d\d:\d\d:\d\d)\.(\d{3}) \w+ +\[(QUORUM|TOTEM |MAIN  )\] (.*)$")
+from harness.logs import (
+    NEW_RING,
+    NODE_LIST,
+    NOT_PRIMARY,
+    PRIMARY,
+    SYNCHRONIZED,
+    GrowingFile,
+    parse_corosync_line,
+)
+
 _STARTED = "Corosync Cluster Engine"
-_RING = re.compile(r"A new membership \((\w+\.\w+)\) was formed")
-_LIST = re.compile(r"(Members|Sync members|Sync joined|Sync left)\[\d+\]:([ \d]*)")
-_PRIMARY = "This node is within the primary component"
-_NOT_PRIMARY = "This node is within the non-primary component"
-_COMPLETED = "Completed service synchronization"
 
 MARGIN = 0.25
 """Tolerance for comparing the log's timestamps with a client's, in seconds."""
@@ -70,15 +72,15 @@ class Run:
     sync: dict[str, list[int]] = field(default_factory=dict)
 
     def read(self, at: float, text: str) -> None:
-        if found := _RING.search(text):
+        if found := NEW_RING.search(text):
             self.ring = found[1]
             lists = [self.sync.get(name, []) for name in ("Sync members", "Sync joined", "Sync left")]
             self.nodelists.append(Logged(at, ["nodelist", self.ring, *lists], certain=False))
-        elif found := _LIST.match(text):
+        elif found := NODE_LIST.match(text):
             self._read_list(at, found[1], sorted(int(node) for node in found[2].split()))
-        elif text.startswith((_PRIMARY, _NOT_PRIMARY)):
-            self._read_quorum_change(primary=text.startswith(_PRIMARY))
-        elif text.startswith(_COMPLETED):
+        elif text.startswith((PRIMARY, NOT_PRIMARY)):
+            self._read_quorum_change(primary=text.startswith(PRIMARY))
+        elif text.startswith(SYNCHRONIZED):
             self.nodelists[-1].certain = True
             self.syncs[-1][1] = at
 
@@ -112,33 +114,19 @@ class Log:
 
     def __init__(self, path: Path) -> None:
         self.runs: list[Run] = []
-        self._path = path
-        self._offset = 0
+        self._file = GrowingFile(path)
 
     def update(self) -> None:
         """Parse the lines that were appended since the last call."""
-        with self._path.open("rb") as file:
-            file.seek(self._offset)
-            new = file.read()
-        complete = new[: new.rfind(b"\n") + 1]
-        self._offset += len(complete)
-        for line in complete.splitlines():
-            if found := _LINE.match(line):
-                self._read(_seconds(found[1], found[2]), found[4].decode())
+        for text in self._file.new_lines():
+            if line := parse_corosync_line(text):
+                self._read(line.at, line.text)
 
     def _read(self, at: float, text: str) -> None:
         if _STARTED in text and "starting up" in text:
             self.runs.append(Run())
         elif self.runs:
             self.runs[-1].read(at, text)
-
-
-def _seconds(text: bytes, milliseconds: bytes) -> float:
-    """Convert a log timestamp to seconds since the epoch, assuming the current year."""
-    year = time.localtime().tm_year
-    return (
-        time.mktime(time.strptime(f"{year} {text.decode()}", "%Y %b %d %H:%M:%S")) + int(milliseconds) / 1000
-    )
 
 
 def find_mismatch(

@@ -1,17 +1,14 @@
-"""The counters of a soak test, its progress display, and its final report."""
+"""The counters of a soak test, and its final report."""
 
 from __future__ import annotations
 
-import contextlib
-import importlib.util
 import platform
-import sys
-import threading
 import time
 from collections import Counter
-from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from statistics import median_low
+
+from tools.long_run import format_list, format_values
 
 REQUIRED_ACTIVITIES = ("getinfo responses", "getquorate responses", "events", "quorum changes", "polls")
 """The clients' counters that must not stay at zero. A call that always fails breaks no other invariant."""
@@ -42,6 +39,9 @@ class Report:
         """Return the required activities that no client has reported."""
         return [name for name in REQUIRED_ACTIVITIES if not self.counts[name]]
 
+    def fraction_done(self) -> float:
+        return min(1, self.elapsed / (60 * self.minutes)) if self.minutes else 1
+
     def summary(self) -> str:
         """Return a one-line progress summary."""
         return (
@@ -64,58 +64,13 @@ class Report:
 
     def text(self) -> str:
         """Format the report as Markdown."""
-        sections: dict[str, Mapping[str, object]] = {
-            "Faults": self.faults,
-            "Clients": self.counts,
-            "Checks": self.checked,
-            "Resident memory, from a client's second round to its last": self._growth(),
-        }
-        lines = [
+        sections = [
             f"{self.elapsed / 60:.1f} minutes, {self.rounds} rounds, Python {platform.python_version()}, "
             f"seed {self.seed}; slowest call {self.slowest:.2f} s",
-            "",
+            format_values("Faults", self.faults),
+            format_values("Clients", self.counts),
+            format_values("Checks", self.checked),
+            format_values("Resident memory, from a client's second round to its last", self._growth()),
+            format_list("Violations", self.violations),
         ]
-        for title, values in sections.items():
-            lines += [f"**{title}**", ""]
-            lines += [f"- {name}: {_format_value(value)}" for name, value in sorted(values.items())]
-            lines.append("")
-        lines += ["**Violations**", ""]
-        lines += [f"- {violation}" for violation in self.violations] or ["none"]
-        return "\n".join(lines)
-
-
-def _format_value(value: object) -> str:
-    return f"{value:,}" if isinstance(value, int) else str(value)
-
-
-@contextlib.contextmanager
-def display(report: Report) -> Iterator[None]:
-    """Show a progress bar during the block. Without a terminal or rich, print one line per minute."""
-    finished = threading.Event()
-    thread = threading.Thread(
-        target=_print_progress if _is_plain() else _show_progress_bar, args=(report, finished)
-    )
-    thread.start()
-    try:
-        yield
-    finally:
-        finished.set()
-        thread.join()
-
-
-def _is_plain() -> bool:
-    return not sys.stdout.isatty() or importlib.util.find_spec("rich") is None
-
-
-def _print_progress(report: Report, finished: threading.Event) -> None:
-    while not finished.wait(60):
-        print(f"{report.elapsed / 60:.0f} of {report.minutes:g} minutes: {report.summary()}", flush=True)
-
-
-def _show_progress_bar(report: Report, finished: threading.Event) -> None:
-    from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
-
-    with Progress(TextColumn("{task.description}"), BarColumn(), TimeElapsedColumn()) as progress:
-        task = progress.add_task("soak", total=report.minutes * 60)
-        while not finished.wait(0.5):
-            progress.update(task, completed=report.elapsed, description=report.summary())
+        return "\n\n".join(sections)
