@@ -7,12 +7,23 @@ detect.
 
 from __future__ import annotations
 
+import os
+import socket
+import struct
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from .host import Host
 
 SUBNET = "192.0.2"  # TEST-NET-1 of RFC 5737: packets that escape have nowhere to go
+
+# struct nlmsghdr, struct ifinfomsg and one 32-bit attribute; see rtnetlink(7).
+_SET_LINK = struct.Struct("=IHH8x4xi8xHHI")
+_ACKNOWLEDGEMENT = struct.Struct("=16xi")
+_RTM_SETLINK = 19
+_NLM_F_REQUEST_ACK = 0x1 | 0x4
+_IFLA_MASTER = 10
+_ATTRIBUTE_SIZE = 8
 
 
 class SwitchError(RuntimeError):
@@ -51,6 +62,21 @@ class Switch:
                 lines.append(f"link set port{nodeid} master bridge{bridge} up")
                 lines.append(_forwarding(nodeid, "on"))
         self._ip(self.host, lines)
+
+    def move(self, nodeid: int, bridge: int) -> None:
+        """Plug one cable into another bridge. Unlike `plug`, this starts no process, so it can be timed."""
+        with self.host.namespace():
+            port = socket.if_nametoindex(self.port(nodeid))
+            master = socket.if_nametoindex(f"bridge{bridge}")
+            netlink = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE)
+        request = _SET_LINK.pack(
+            _SET_LINK.size, _RTM_SETLINK, _NLM_F_REQUEST_ACK, port, _ATTRIBUTE_SIZE, _IFLA_MASTER, master
+        )
+        with netlink:
+            netlink.send(request)
+            (error,) = _ACKNOWLEDGEMENT.unpack_from(netlink.recv(4096))
+        if error:
+            raise SwitchError(f"cannot move the cable of node {nodeid}: {os.strerror(-error)}")
 
     def add_address(self, host: Host, another: str) -> None:
         """Give a node a second address on its cable."""

@@ -1,0 +1,83 @@
+"""Recognizes the old votes that no client can prevent; see "Old votes" in docs/reference/api/qdevice.md.
+
+Each rule needs evidence from the node that counts the old yes. Without that evidence, the library is to
+blame. It is also to blame if a device that was able to correct the vote, or that stopped cleanly, left it.
+"""
+
+from __future__ import annotations
+
+import enum
+import itertools
+
+from harness.logs import SYNCHRONIZED
+
+from .timeline import Event, Timeline
+from .timing import DEVICE
+
+_ROTATION = 0.1
+"""An upper bound on the time for a few rotations of a token that nobody holds, in seconds."""
+_CORRECTION_TIME = 1.0
+"""How long a running device may take to correct an old vote."""
+
+
+class Window(enum.StrEnum):
+    RELOAD = "corosync resent the vote after a reload"
+    PROBE = "the network failed during the probe"
+    SYNCHRONIZATION = "the network failed in a synchronization's last rotation"
+    PREDECESSOR = "a predecessor's yes expired during the first decision"
+
+
+def find_window(timeline: Timeline, node: int, start: float, end: float) -> Window | None:
+    """Return the window through which a node got the old yes that it counted from `start` to `end`."""
+    ring = timeline.last("corosync", node, "A new membership", until=start)
+    if ring is None or _could_have_corrected(timeline, node, start, end):
+        return None
+    previous = timeline.last("corosync", node, SYNCHRONIZED, until=ring.at - 0.001)
+    if previous is None:
+        return None
+    # The yes was queued in the last ring that was complete, after one of these faults had stopped its token.
+    since = previous.at - _ROTATION
+    for outage in timeline.find("fault", None, "cut|corosync SIGSTOP", since=since, until=ring.at):
+        if timeline.find("corosync", node, "Config reload", since=outage.at - _ROTATION, until=ring.at):
+            return Window.RELOAD
+        if window := _window_of_new_yes(timeline, node, outage.at, synchronized_at=previous.at):
+            return window
+        if _replaced_expired_yes(timeline, node, outage.at, ring.at):
+            return Window.PREDECESSOR
+    return None
+
+
+def _could_have_corrected(timeline: Timeline, node: int, start: float, end: float) -> bool:
+    if end - start <= _CORRECTION_TIME:
+        return False
+    fault = timeline.last("fault", node, "device ", until=end - _CORRECTION_TIME)
+    return fault is None or fault.text not in ("device SIGKILL", "device SIGSTOP")
+
+
+def _window_of_new_yes(
+    timeline: Timeline, node: int, outage_at: float, synchronized_at: float
+) -> Window | None:
+    """Check for a change to yes that coincides with the outage."""
+    ballots = timeline.find("device", node, "vote (True|False)|started")
+    for before, ballot in itertools.pairwise(ballots):
+        if _is_yes(before) or not _is_yes(ballot) or abs(ballot.at - outage_at) > _ROTATION:
+            continue
+        decision = timeline.last("device", node, "decided", until=ballot.at)
+        if decision and decision.at <= outage_at:
+            return Window.PROBE
+        if decision and decision.at <= synchronized_at and abs(synchronized_at - outage_at) <= _ROTATION:
+            return Window.SYNCHRONIZATION
+    return None
+
+
+def _replaced_expired_yes(timeline: Timeline, node: int, since: float, until: float) -> bool:
+    """Check for a first yes in an interval, by a device that started before its predecessor's yes expired."""
+    events = timeline.find("device", node, "vote|started|exited")
+    for inherited, started, first in zip(events, events[1:], events[2:], strict=False):
+        if _is_yes(inherited) and started.text == "started" and _is_yes(first) and since <= first.at <= until:
+            return started.at <= inherited.at + DEVICE.timeout <= first.at + _ROTATION
+    return False
+
+
+def _is_yes(event: Event) -> bool:
+    return event.text.startswith("vote True")
