@@ -8,8 +8,8 @@ The proof is a probe of two cpg joins, one after the other. The first node of an
 has passed every node since the first.
 
 A probe only counts for the vote that started it, because the network may fail during the next decision. The
-last section of `TokenGate` lists the exemptions from that rule. "Holding back a yes" in
-docs/reference/api/qdevice.md lists the windows that they leave.
+last section of `TokenGate` lists the exemptions from that rule. "Old votes" in docs/reference/api/qdevice.md
+lists the windows that remain.
 
 This favors safety over availability. A device on the winning side that votes no during a fault can't change
 back to yes in time, so corosync restores the no.
