@@ -17,13 +17,18 @@ from __future__ import annotations
 
 import ipaddress
 import re
+import socket
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
 HOST: Final = "quorum.device.net.host"
 
 _NODE_HOST_KEY: Final = re.compile(r"(nodelist\.node\.\d+\.)(name|ring\d_addr)")
+
+_LOOPBACK_NAME: Final = re.compile(r"localhost[46]?(\.localdomain[46]?)?|ip6-(localhost|loopback)")
+"""The names in the usual /etc/hosts of Debian and Fedora."""
 
 _HEARTBEAT_SHARE: Final = 0.8
 """corosync-qdevice's heartbeat interval, as a fraction of `quorum.device.timeout`."""
@@ -61,16 +66,21 @@ def host_hazard(nodeid: int) -> str:
 def is_loopback(host: str) -> bool:
     """Return whether `host` means a different machine on each node. It may be a tunnel's entrance."""
     try:
-        return ipaddress.ip_address(host).is_loopback
+        address = ipaddress.ip_address(_canonical(host))
     except ValueError:
-        return _canonical(host) == "localhost"
+        return _LOOPBACK_NAME.fullmatch(_canonical(host)) is not None
+    # On Linux, a connection to 0.0.0.0 or :: reaches the local machine.
+    return address.is_loopback or address.is_unspecified
 
 
 def _canonical(host: str) -> str:
-    try:
-        return str(ipaddress.ip_address(host))
-    except ValueError:
-        return host.lower().removesuffix(".")
+    """Return the same string for each spelling of an address or a name."""
+    with suppress(OSError, ValueError):
+        return socket.inet_ntoa(socket.inet_aton(host))  # Like getaddrinfo, this accepts "127.1".
+    with suppress(ValueError):
+        address = ipaddress.IPv6Address(host)
+        return str(address.ipv4_mapped or address)
+    return host.lower().removesuffix(".")
 
 
 @dataclass(frozen=True)

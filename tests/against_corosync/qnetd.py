@@ -57,6 +57,7 @@ class Option(enum.IntEnum):
     VOTE = 19
     QUORATE = 20
     TIE_BREAKER = 21
+    HEURISTICS = 22
     KEEP_ACTIVE = 23
 
 
@@ -109,6 +110,8 @@ QUORUM_LIST = b"\3"
 
 NODE_STATE_MEMBER = b"\1"
 ENABLED = b"\1"
+HEURISTICS_PASS = b"\1"
+HEURISTICS_FAIL = b"\2"
 HEARTBEAT_MS = 60_000
 
 ALGORITHMS = {"ffsplit": 1, "2nodelms": 2, "lms": 3}
@@ -182,12 +185,14 @@ class Client:
             self._send_request(MessageType.SET_OPTION, encode_option(Option.KEEP_ACTIVE, ENABLED))
         self._send_node_list(INITIAL_CONFIG_LIST, *encode_node_infos(settings.nodes))
 
-    def report_membership(self, members: tuple[int, ...], ring_seq: int) -> None:
-        """Report a new membership to qnetd."""
+    def report_membership(self, members: tuple[int, ...], ring_seq: int, heuristics: bytes | None) -> None:
+        """Report a new membership to qnetd, with the result of the heuristics if there are any."""
         self.members = members
         self._ring = Ring(min(members), ring_seq)
-        ring = encode_option(Option.RING, encode_ring(self._ring))
-        self._send_node_list(MEMBERSHIP_LIST, ring, *encode_node_infos(members))
+        options = [encode_option(Option.RING, encode_ring(self._ring))]
+        if heuristics is not None:
+            options.append(encode_option(Option.HEURISTICS, heuristics))
+        self._send_node_list(MEMBERSHIP_LIST, *options, *encode_node_infos(members))
 
     def report_quorum(self, quorate: bool) -> None:
         """Report votequorum's quorum decision to qnetd."""
@@ -242,7 +247,11 @@ class Client:
 
 
 class Qnetd:
-    """corosync-qnetd, and the nodes of one cluster."""
+    """corosync-qnetd, and the nodes of one cluster.
+
+    Attributes:
+        heuristics: The result that each node reports with its next membership. Empty without heuristics.
+    """
 
     def __init__(
         self,
@@ -259,6 +268,7 @@ class Qnetd:
             ["corosync-qnetd", "-f", "-s", "off", "-l", "127.0.0.1", "-p", str(self.port), *files],
             stderr=subprocess.DEVNULL,
         )
+        self.heuristics: dict[int, bytes] = {}
         self._settings = Settings(nodes, algorithm, tie_breaker, keep_active_partition)
         self._clients: dict[int, Client] = {}
         self._ring_seq = 0
@@ -349,7 +359,7 @@ class Qnetd:
     def _report_ring(self, nodeid: int, members: tuple[int, ...], ring_seq: int) -> None:
         if nodeid not in self._clients:
             self._connect(nodeid, Ring(min(members), ring_seq))
-        self._clients[nodeid].report_membership(members, ring_seq)
+        self._clients[nodeid].report_membership(members, ring_seq, self.heuristics.get(nodeid))
         # A node can miss its vote if it hasn't yet replied to an earlier message from qnetd.
         self._settle()
 

@@ -13,15 +13,17 @@ from harness.skipping import skip_unavailable
 from tests.check.configurations import conf
 from votequorum_ipc.check import DeviceKind, Side, Story, StoryStep, check
 from votequorum_ipc.check._configuration.qdevice_keys import device_kind
+from votequorum_ipc.check._configuration.quorum_calculator import HealthyCluster
 from votequorum_ipc.check._symmetry.network_splits import normalize
 from votequorum_ipc.check._verdicts.caveats import votes_for_refused_nodes
+from votequorum_ipc.check._verdicts.doubts import heuristics_choices
 from votequorum_ipc.check.devices import DeviceModel, Groups
 from votequorum_ipc.check.events import DeviceFails, DeviceReturns, Event
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 from votequorum_ipc.types import TieBreaker
 
-from .qnetd import Qnetd, why_unavailable
+from .qnetd import HEURISTICS_FAIL, HEURISTICS_PASS, Qnetd, why_unavailable
 
 TIES = {"lowest": TieBreaker.LOWEST, "highest": TieBreaker.HIGHEST, "2": 2}
 
@@ -84,6 +86,28 @@ def test_model_of_qnetd_matches_real_qnetd(
             if steps > QUICK_STEPS and is_known_difference(kind, rings, votes, expected):
                 continue
             assert votes in expected, (history[-3:], expected)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    ("kind", "nodes"), [("ffsplit", 2), ("ffsplit", 3), ("lms", 2), ("lms", 3), ("2nodelms", 2)]
+)
+def test_heuristics_choose_the_side(kind: str, nodes: int, tmp_path: Path) -> None:
+    """The last node is isolated. Each node's heuristics may pass or fail, before and after the split."""
+    config = ClusterConfig.of(nodes, device=DeviceConfig())
+    sides = (config.nodeids[:-1], config.nodeids[-1:])
+    results = []
+    for for_each_side in product([HEURISTICS_PASS, HEURISTICS_FAIL], repeat=2):
+        results.append({nodeid: for_each_side[nodeid == nodes] for nodeid in config.nodeids})
+    observed = set()
+    with Qnetd(tmp_path, config.nodeids, kind, "lowest") as qnetd:
+        for before, after, seed in product(results, results, range(2)):
+            qnetd.disconnect_all()
+            qnetd.heuristics = before
+            qnetd.votes_in([config.nodeids])
+            qnetd.heuristics = after
+            observed.add(qnetd.votes_after_race(sides, seed))
+    assert observed == heuristics_choices(HealthyCluster(config, DeviceKind(kind)), sides)
 
 
 def rings_of(step: StoryStep) -> Groups:

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.sweep
 
 def device_conf(changes, model="net"):
     lines = []
-    for name, value in (BASE | changes).items():
+    for name, value in (BASE | {"net.host": "q"} | changes).items():
         section, _, key = name.partition(".")
         lines += [f"{section} {{", f"{key}: {value}", "}"]
     return conf(2, "device {", f"model: {model}", "votes: 1", *lines, "}")
@@ -76,6 +76,23 @@ def test_unresolvable_host_never_votes(check, host):
 @pytest.mark.parametrize("host", ["q_1.example.com.", "fd00::1:5403", "fe80::1%eth0", "::ffff:192.0.2.9"])
 def test_valid_host_is_silent(check, host):
     assert check({"net.host": host}) == (0, [])
+
+
+@pytest.mark.parametrize(
+    ("host", "version", "status"),
+    [
+        ("192.0.2.9", "6", 2),
+        ("fd00::9", "4", 2),
+        ("192.0.2.9", "4", 0),
+        ("fd00::9", "6", 0),
+        ("::ffff:192.0.2.9", "4", 0),
+        ("q", "6", 0),
+    ],
+)
+def test_host_must_match_ip_version(check, host, version, status):
+    code, warnings = check({"net.host": host, "net.force_ip_version": version})
+    assert code == status
+    assert bool(warnings) == bool(status)
 
 
 def test_custom_device_has_its_own_keys(check):

@@ -81,11 +81,30 @@ def test_restart_leaves_the_host_critical(host: str, tmp_path: Path) -> None:
     assert min(plan_margins(old, old + "system {\nsched_rr: no\n}\n", tmp_path)) == 0
 
 
-@pytest.mark.parametrize("host", ["127.0.0.1", "127.0.0.9", "::1", "localhost"])
-def test_loopback_is_assumed_to_be_a_tunnel(host: str) -> None:
+@pytest.mark.parametrize("host", ["127.0.0.1", "127.9", "::1", "0.0.0.0", "localhost", "ip6-localhost"])
+def test_loopback_is_not_settled(host: str) -> None:
     report = report_on(with_qnetd(2, host))
-    assert report.exit_code == 0
+    [verdict] = report.inconclusive
+    assert (verdict.name, report.exit_code) == ("split brain", 3)
+    assert f"net.host is {host}" in verdict.text
     assert f"(assuming that {host} is a tunnel to one corosync-qnetd outside the cluster)" in report.summary
+
+
+def test_tunnel_can_be_accepted(tmp_path: Path) -> None:
+    file = write(tmp_path, with_qnetd(2, "127.0.0.1"))
+    report = " ".join(run(file).stdout.split())
+    assert "pass --accept 'split brain'" in report
+    assert "cut off from the other nodes not settled" in report
+    assert run("--accept", "split brain", file).exit_code == 0
+
+
+@pytest.mark.parametrize(
+    ("nodes", "algorithm", "status"), [(3, "ffsplit", 0), (4, "ffsplit", 3), (2, "lms", 3), (1, "ffsplit", 0)]
+)
+def test_loopback_needs_two_sides(nodes: int, algorithm: str, status: int) -> None:
+    """No corosync-qnetd with ffsplit votes for less than half of the nodes."""
+    report = report_on(with_qnetd(nodes, "127.0.0.1", algorithm))
+    assert report.exit_code_accepting(["one failure ends it", "stuck"]) == status
 
 
 def test_loopback_is_no_node() -> None:

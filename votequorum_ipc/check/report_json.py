@@ -14,7 +14,8 @@ All keys are always present. Values that do not apply are null.
   - `device`: whether the quorum device fails.
   - `cut_off`: true if the nodes are isolated from the network, or false if they crash.
   - `goes_on`: the nodes that are quorate afterwards. If an exclusive device can vote for either side of a
-    split, this is the larger side.
+    split, this is the larger side. For corosync-qdevice, it assumes one corosync-qnetd, and heuristics that
+    pass on all nodes.
   - `interruption`: for how many seconds those nodes can lose quorum until the device's vote arrives, or null
     if they keep it. This is the maximum for corosync-qnetd, and the minimum for an exclusive device's
     takeover, counted from the failure.

@@ -13,6 +13,7 @@ from ..._util.printing import pluralize
 from ...cluster import ClusterConfig, Rules, TieBreaker, effective_rules
 from ...types import FEATURES
 from ..devices import DeviceKind, DeviceModel, qnetd_node
+from .qdevice_keys import has_heuristics
 from .quorum_calculator import HealthyCluster
 
 WARNING_PREFIX: Final = "WARNING: "
@@ -173,6 +174,8 @@ def describe_device(kind: DeviceKind | None, config: ClusterConfig) -> list[str]
         winner = f"the half with node {device.special_nodes[0]}"
         if kind is DeviceKind.FFSPLIT and device.keeps_active:
             winner = f"the half that it was already voting for, or else {winner}"
+        if has_heuristics(config):
+            winner += ", unless the heuristics favor the other half"
         sentences.append(f"In a tie, it votes for {winner}.")
     return sentences
 

@@ -48,6 +48,11 @@ def ruled_out(cluster: HealthyCluster) -> dict[str, str]:
     return {name: reason for name, reason in reasons.items() if reason is not None}
 
 
+def needs_exclusive_vote(cluster: HealthyCluster) -> bool:
+    """Return whether a device that votes for several partitions might cause a split brain."""
+    return SPLIT_BRAIN.name not in ruled_out(cluster.with_device(DeviceKind.CARELESS))
+
+
 def _assumptions_hold(cluster: HealthyCluster, total: int) -> bool:
     """Return whether the proofs are valid for this cluster.
 

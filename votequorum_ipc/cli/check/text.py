@@ -140,8 +140,10 @@ def _failure_table(report: Report) -> Iterator[_Renderable]:
     table.add_column("Result")
     for failure in report.failures[:_MAX_FAILURE_ROWS]:
         is_bad = failure.is_fatal or describe.is_split_brain(failure)
-        style = "bold red" if is_bad else "green"
-        if describe.is_interruption(failure):
+        style = "green"
+        if is_bad:
+            style = "bold red"
+        elif describe.is_interruption(failure) or describe.is_doubtful(failure):
             style = _INTERRUPTION_STYLE
         result = Text(describe.result(failure), style)
         table.add_row(f"  {describe.event(failure)}", result)
