@@ -18,6 +18,8 @@ import re
 import sys
 from pathlib import Path
 
+import construct as c
+
 import votequorum_ipc
 from votequorum_ipc.check import check, events
 from votequorum_ipc.cluster import ClusterConfig, Latency
@@ -27,7 +29,7 @@ from votequorum_ipc.strategies import Frame
 from votequorum_ipc.strategies.canonical import DecodedList
 from votequorum_ipc.strategies.printing import Encoded
 from votequorum_ipc.types import SchedulingMiss
-from votequorum_ipc.wire import votequorum
+from votequorum_ipc.wire import ServiceMessages, votequorum
 
 DIRECTORY = Path(__file__).with_name("pickled")
 
@@ -59,10 +61,14 @@ def examples():
     config = ClusterConfig.of(2, two_node=True)
     notification = votequorum.QUORUM_NOTIFICATION
     raw = notification.encode(quorate=1, context=0, node_list=[(7, 1)])
+    shared_names = ["data" / c.Bytes(c.this.id), "id" / c.Int8un, "size" / c.Int8un, "error" / c.Int8un]
     report = check(config)
     effort = dataclasses.replace(report.effort, seconds=1.0)  # Otherwise, every run gives a new pickle.
     return {
         "message": notification.construct.parse(raw),
+        # A new definition has no cached attributes, which would depend on its earlier use.
+        "definition": dataclasses.replace(notification).construct,
+        "definition with shared names": ServiceMessages("files").response("read", 2, *shared_names).construct,
         "config": config,
         "conf": parse_corosync_conf(CONF),
         "latency": Latency(0.001, 0.002, seed=3),

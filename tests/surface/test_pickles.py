@@ -11,9 +11,11 @@ import sys
 
 import pytest
 
+from votequorum_ipc import InvalidParam
 from votequorum_ipc.check import check, replay
 from votequorum_ipc.cluster import Cluster, ClusterConfig, Latency
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
+from votequorum_ipc.wire import votequorum
 
 from .pickles import CONF, DIRECTORY, pickles_in, record
 
@@ -127,6 +129,25 @@ def test_report_pickled_by_old_release_is_usable(encoded):
 @each_recorded("message")
 def test_parsed_message_unpickles(encoded):
     assert load(encoded).node_list[0].nodeid == 7
+
+
+@each_recorded("definition")
+def test_definition_parses_and_builds(encoded):
+    definition = load(encoded)
+    values = {"quorate": 1, "context": 0, "node_list": [(7, 1)]}
+    raw = votequorum.QUORUM_NOTIFICATION.encode(**values)
+    assert definition.build(values) == raw
+    assert definition.parse(raw) == votequorum.QUORUM_NOTIFICATION.construct.parse(raw)
+
+
+@each_recorded("definition with shared names")
+def test_definition_keeps_shared_names_apart(encoded):
+    definition = load(encoded)
+    message = definition.parse(definition.build({"data": b"ab", "id": 2, "size": 5, "error": 6}))
+    assert (message.header_id, message.header_size, message.header_error) == (2, 29, 1)
+    assert (message.data, message.id, message.size, message.error) == (b"ab", 2, 5, 6)
+    with pytest.raises(InvalidParam, match=r"write this\.header_id"):
+        definition.build({"data": b"abc", "id": 3, "size": 5})
 
 
 @each_recorded("encoded frame")
