@@ -34,8 +34,8 @@ class Site:
 
     def __init__(self, nodes: Cluster, plan: Plan, directory: Path, recorder: Recorder) -> None:
         self.cluster = nodes
-        self.cut_nodes: set[int] = set()
-        """The nodes that were cut off. They can still reach each other."""
+        self._cut_nodes: set[int] = set()
+        """The nodes on the second bridge. They can reach each other, but no other node."""
         self._plan = plan
         self._directory = directory
         self._recorder = recorder
@@ -117,24 +117,22 @@ class Site:
 
     # --- the network, the store and the configuration ---
 
-    def cut(self, node: int) -> None:
-        """Cut a node off, unless that would reunite it with all other nodes."""
-        if node not in self.cut_nodes and len(self.cut_nodes) + 1 < self._plan.setup.size:
-            self.cut_nodes.add(node)
-            self._recorder.note_fault(node, "cut")
-            self.cluster.switch.move(node, bridge=1)
-
-    def plug(self, node: int) -> None:
-        if node in self.cut_nodes:
-            self.cut_nodes.remove(node)
-            self._recorder.note_fault(node, "plugged")
-            self.cluster.switch.move(node, bridge=0)
+    @property
+    def is_partitioned(self) -> bool:
+        return 0 < len(self._cut_nodes) < self._plan.setup.size
 
     def reachable(self, node: int) -> set[int]:
         """Return the nodes on the same side of the partition as `node`."""
-        if node in self.cut_nodes:
-            return set(self.cut_nodes)
-        return set(self._plan.setup.nodes) - self.cut_nodes
+        if node in self._cut_nodes:
+            return set(self._cut_nodes)
+        return set(self._plan.setup.nodes) - self._cut_nodes
+
+    def change_sides(self, node: int) -> None:
+        """Move a node to the other bridge. In a healthy cluster, that isolates the node."""
+        self._cut_nodes ^= {node}
+        is_cut = node in self._cut_nodes
+        self._recorder.note_fault(node, "cut" if is_cut else "plugged")
+        self.cluster.switch.move(node, bridge=1 if is_cut else 0)
 
     def set_store(self, node: int, state: Literal["works", "fails", "hangs"]) -> None:
         self._recorder.note_fault(node, f"store {state}")
@@ -149,8 +147,10 @@ class Site:
     def repair(self) -> None:
         """End all faults, but don't restart any program."""
         timeline = self._recorder.timeline
+        if self.is_partitioned:
+            for node in sorted(self._cut_nodes):
+                self.change_sides(node)
         for node in self._plan.setup.nodes:
-            self.plug(node)
             if timeline.last("fault", node, "store"):
                 self.set_store(node, "works")
             for program in ("corosync", self._plan.program):

@@ -14,7 +14,7 @@ from .agenda import Agenda
 from .plan import Plan
 from .site import Site
 from .timeline import Event, Timeline
-from .timing import FAILOVER, INTERVAL, SILENCE, STOP_WITHIN, lock_wait
+from .timing import FAILOVER, HOLD, INTERVAL, SILENCE, STOP_WITHIN, lock_wait
 
 _TIMEOUT = 60.0
 
@@ -116,20 +116,22 @@ def _take_over(stage: Stage) -> Transition:
     holder = stage.plan.holder
     stage.expect("device", holder, "renewed")
     provoke = partial(stage.site.set_store, holder, "fails")
-    return Transition(provoke, "device", stage.successors, "took over", SILENCE + 1.3 * INTERVAL)
+    return Transition(provoke, "device", stage.successors, "took over", SILENCE + 0.6 * INTERVAL)
 
 
 def _grow(stage: Stage) -> Transition:
     neighbor = stage.neighbor
-    stage.site.cut(neighbor)
+    stage.site.change_sides(neighbor)
     stage.expect("corosync", neighbor, r"Members\[1\]")
     pattern = rf"Sync members\[{stage.plan.setup.size}\]"
-    return Transition(partial(stage.site.plug, neighbor), "corosync", [stage.plan.node], pattern, 0.3)
+    return Transition(
+        partial(stage.site.change_sides, neighbor), "corosync", [stage.plan.node], pattern, 0.15
+    )
 
 
 def _shrink(stage: Stage) -> Transition:
-    provoke = partial(stage.site.cut, stage.neighbor)
-    return Transition(provoke, "corosync", [stage.plan.node], "Sync members", FAILOVER)
+    provoke = partial(stage.site.change_sides, stage.neighbor)
+    return Transition(provoke, "corosync", [stage.plan.node], "Sync members", FAILOVER - HOLD / 2)
 
 
 def _reload(stage: Stage) -> Transition:
@@ -160,7 +162,7 @@ def _acquire(stage: Stage) -> Transition:
     if has_device:
         stage.site.set_store(holder, "fails")
         stage.expect("device", stage.successors[0], f"vote True node {stage.successors[0]} holds")
-    return Transition(partial(stage.site.cut, holder), "lock", stage.successors, "granted", delay)
+    return Transition(partial(stage.site.change_sides, holder), "lock", stage.successors, "granted", delay)
 
 
 _PREPARATIONS: dict[str, Callable[[Stage], Transition]] = {

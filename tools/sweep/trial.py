@@ -124,12 +124,11 @@ def _inject_first_fault(stage: Stage) -> None:
     now = time.time()
     match plan.first:
         case "partition":
-            site.cut(plan.victim)
+            site.change_sides(plan.victim)
         case "flap":
-            site.cut(plan.victim)
+            site.change_sides(plan.victim)
             for step in range(1, plan.flaps + 1):
-                change = site.plug if step % 2 else site.cut
-                stage.agenda.schedule(now + step * plan.length / 4, partial(change, plan.victim))
+                stage.agenda.schedule(now + step * plan.length / 4, partial(site.change_sides, plan.victim))
         case "freeze":
             _pause_briefly(stage, "corosync", plan.victim)
         case "store":
@@ -153,8 +152,8 @@ def _inject_second_fault(stage: Stage, node: int, first_fault_at: float) -> None
             _pause_briefly(stage, plan.program, node)
         case "heal":
             site.repair()
-        case "partition":
-            site.cut(node)
+        case "partition" if len(site.reachable(node)) > 1:
+            site.change_sides(node)
         case "hang" if plan.setup.has_device:
             site.set_store(node, "hangs")
         case "hang":
@@ -170,7 +169,7 @@ def _settle(stage: Stage) -> None:
     """Wait for as long as the faults can still lead to a violation."""
     plan, agenda, timeline = stage.plan, stage.agenda, stage.timeline
     agenda.finish()
-    is_partitioned = bool(stage.site.cut_nodes)
+    is_partitioned = stage.site.is_partitioned
     if is_partitioned:
         agenda.wait_for(partial(_rings_match_network, stage), _RING_TIMEOUT)
     agenda.sleep(_DELIVERY_TIME)

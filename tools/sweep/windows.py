@@ -37,7 +37,7 @@ def find_window(timeline: Timeline, node: int, start: float, end: float) -> Wind
         return None
     # The yes was queued in the last ring that was complete, after one of these faults had stopped its token.
     since = previous.at - _ROTATION
-    for outage in timeline.find("fault", None, "cut|corosync SIGSTOP", since=since, until=ring.at):
+    for outage in timeline.find("fault", None, "cut|plugged|corosync SIGSTOP", since=since, until=ring.at):
         if timeline.find("corosync", node, "Config reload", since=outage.at - _ROTATION, until=ring.at):
             return Window.RELOAD
         if window := _window_of_new_yes(timeline, node, outage.at, synchronized_at=previous.at):
