@@ -111,6 +111,13 @@ def test_shared_daemon_is_reset_between_tests(change: str, request: pytest.Fixtu
 
 
 @pytest.mark.extended
+def test_moved_cable_partitions_cluster(cluster3: Cluster) -> None:
+    for bridge, members in [(1, (3,)), (0, (1, 2, 3))]:
+        cluster3.switch.move(3, bridge)
+        eventually(lambda members=members: (status := cluster3[3].status()) and status.members == members)
+
+
+@pytest.mark.extended
 async def test_cluster_partition_and_heal(cluster3: Cluster) -> None:
     cluster3.isolate(3)
     await cluster3.until_agreed()

@@ -21,7 +21,8 @@ from .plan import SETUPS, TARGETS, Plan, draw_plans
 from .report import Report, Result
 from .runner import run_trials, start_workers
 
-_CLUSTERS_PER_CPU = 10
+_CLUSTERS_PER_CPU = 11
+"""A trial takes about 17 s, and 1.3 s of CPU time."""
 
 
 def main() -> int:

@@ -139,9 +139,11 @@ def draw_plans(seed: int, trials: int, targets: Sequence[str], setup_names: Sequ
                 yield _draw(rng, f"{target}-{number + 1}", target, suitable[number % len(suitable)])
 
 
-def follow_ups(plan: Plan) -> list[Plan]:
+def follow_ups(plan: Plan, *, was_preventable: bool) -> list[Plan]:
     """Return plans that test whether a brief old yes can last, by disabling the device before its ring."""
-    faults: list[SecondFault] = ["kill", "stop", "pause", "hang"]
+    faults: list[SecondFault] = ["stop", "hang"]
+    if was_preventable:
+        faults += ["kill", "pause"]  # After these, an unpreventable yes is known to last.
     return [
         replace(plan, name=f"{plan.name}-{fault}", second=fault, delay=0.5, waits_for_ring=False)
         for fault in faults

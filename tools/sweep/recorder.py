@@ -54,9 +54,10 @@ class Recorder:
             os.read(self._inotify, 65536)
 
 
-def _parse_program_line(text: str) -> Line | None:
-    found = _PROGRAM_LINE.match(text)
-    return Line(float(found[1]), found[2]) if found else None
+def _parse_program_line(text: str) -> Line:
+    if found := _PROGRAM_LINE.match(text):
+        return Line(float(found[1]), found[2])
+    return Line(time.time(), f"log {text}")  # The command's messages and tracebacks have no timestamp.
 
 
 def _check(result: int) -> int:

@@ -47,6 +47,10 @@ class Result:
     def is_lasting(self) -> bool:
         return self.verdict == _LASTING
 
+    @property
+    def is_preventable(self) -> bool:
+        return self.verdict in (_LASTING, _BRIEF)
+
     def describe(self) -> str:
         """Return the violations or the error, and on a second line the options that repeat the trial."""
         findings = [self.error] if self.error else map(_describe_violation, self.violations)
@@ -65,7 +69,7 @@ class Report:
 
     @property
     def has_failed(self) -> bool:
-        return any(result.error or result.verdict in (_LASTING, _BRIEF) for result in self.results)
+        return any(result.error or result.is_preventable for result in self.results)
 
     def fraction_done(self) -> float:
         return len(self.results) / self.planned
@@ -89,12 +93,17 @@ class Report:
             format_values("Setups", Counter(result.plan.setup_name for result in completed)),
             self._listing("Lasting violations", lambda result: result.verdict == _LASTING),
             self._listing("Brief violations", lambda result: result.verdict == _BRIEF),
-            self._listing(
-                "Violations that no client can prevent", lambda result: result.verdict == _UNPREVENTABLE
-            ),
             self._listing("Incomplete trials", lambda result: bool(result.error)),
+            format_values("Trials with a cause that no client can prevent", self._count_windows()),
+            self._listing("Unpreventable violations", lambda result: result.verdict == _UNPREVENTABLE),
         ]
         return "\n\n".join(sections)
+
+    def _count_windows(self) -> Counter[str]:
+        counts: Counter[str] = Counter()
+        for result in self.results:
+            counts.update({violation.window for violation in result.violations if violation.window})
+        return counts
 
     def _listing(self, title: str, includes: Callable[[Result], bool]) -> str:
         return format_list(title, [result.describe() for result in self.results if includes(result)])
@@ -106,7 +115,10 @@ def _describe_violation(violation: Violation) -> str:
 
 
 def _table(results: list[Result]) -> Iterator[str]:
-    """Yield a row for each transition. A busy machine shows in how far the faults miss their offsets."""
+    """Yield a row for each transition, with how far the first faults missed their offsets.
+
+    A late fault after a transition indicates a busy machine. A fault before it can also delay the transition.
+    """
     groups: defaultdict[str, list[Result]] = defaultdict(list)
     for result in results:
         groups[f"{result.plan.program} {result.plan.transition}"].append(result)

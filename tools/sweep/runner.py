@@ -1,7 +1,7 @@
 """Runs trials side by side, each in a worker process.
 
 Nothing outlives the sweep, even after SIGKILL. The kernel then kills the workers and their programs, and the
-keepers of the hosts remove the daemons and their files.
+keepers of the hosts remove the daemons and their files. The supervisor of `run` exits a few seconds later.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ def run_trials(
             raise result
         running -= 1
         if result.plan in original and _is_near_miss(result):
-            additions = follow_ups(result.plan)
+            additions = follow_ups(result.plan, was_preventable=result.is_preventable)
             waiting.extendleft(reversed(additions))
             report.planned += len(additions)
         report.results.append(result)
