@@ -18,12 +18,9 @@ from dataclasses import dataclass
 
 from harness.logs import NOT_PRIMARY
 
-from .timeline import Event, QuoratePeriod, Timeline
+from .timeline import CLOCK_TICK, Event, QuoratePeriod, Timeline
 from .timing import INTERVAL, TOKEN, VOTE_LIFE
 from .windows import Window, find_window
-
-CLOCK_TICK = 0.01
-"""corosync's timestamps come from a coarse clock, so they can be this many seconds early."""
 
 _STALE_VIEW = TOKEN + 2.5
 """How long a loop over a watcher may stay QUORATE after a partition; see docs/library/reliability.md."""
@@ -99,7 +96,8 @@ def _partial_periods(timeline: Timeline, now: float) -> list[QuoratePeriod]:
 
 def _yes_times(timeline: Timeline, period: QuoratePeriod) -> list[float]:
     pattern = f"decided True in {re.escape(period.ring)}$"
-    return [event.at for event in timeline.find("device", period.node, pattern, until=period.end)]
+    decisions = timeline.find("device", period.node, pattern, until=period.end + CLOCK_TICK)
+    return [decision.at for decision in decisions]
 
 
 def _is_renewed(timeline: Timeline, period: QuoratePeriod) -> bool:
@@ -112,7 +110,7 @@ def _old_votes(timeline: Timeline, periods: list[QuoratePeriod]) -> Iterator[_Ol
     for period in periods:
         times = _yes_times(timeline, period)
         if not times or times[0] > period.start + CLOCK_TICK:
-            end = times[0] if times else period.end
+            end = min([*times, period.end])
             yield _OldYes(period, period.start, end, find_window(timeline, period.node, period.start, end))
         for at, next_at in itertools.pairwise([*times, period.end]):
             # A frozen corosync can't let a vote expire, but it doesn't report quorum either.

@@ -133,6 +133,7 @@ class Site:
         is_cut = node in self._cut_nodes
         self._recorder.note_fault(node, "cut" if is_cut else "plugged")
         self.cluster.switch.move(node, bridge=1 if is_cut else 0)
+        self._recorder.note_fault(node, "moved")  # Other clusters can delay the kernel.
 
     def set_store(self, node: int, state: Literal["works", "fails", "hangs"]) -> None:
         self._recorder.note_fault(node, f"store {state}")

@@ -103,6 +103,12 @@ def test_two_decided_yeses_are_a_split():
     }
 
 
+def test_coarse_clock_is_allowed_for():
+    """The yes completed the synchronization, although corosync's lines appear to precede it."""
+    log = PARTITION.replace("13.1 1 device", "13.204 1 device")
+    assert findings(log, f"13.2 1 corosync {NOT_PRIMARY}\n13.2 1 corosync Members[1]: 1") == set()
+
+
 def test_yes_must_expire():
     last_yes_at_13 = PARTITION.split("20.0")[0]
     assert findings(last_yes_at_13) == {(Kind.OLD_YES, "lasting")}
@@ -122,6 +128,14 @@ def test_majority_needs_no_device():
         pytest.param([RELOADED, CORRECTED], Window.RELOAD, id="reload, corrected"),
         pytest.param([RELOADED, KILLED], Window.RELOAD, id="reload, killed"),
         pytest.param([RELOADED, "11.0 2 fault device SIGSTOP"], Window.RELOAD, id="reload, paused"),
+        pytest.param(
+            [RELOADED.replace("10.2", "9.7"), "9.95 1 corosync Configuring link 0", KILLED],
+            Window.RELOAD,
+            id="slow reload",
+        ),
+        pytest.param(
+            [change_to_yes(10.02, 10.04), "10.03 1 fault moved", KILLED], Window.MOVING_CABLE, id="slow cable"
+        ),
         pytest.param([change_to_yes(9.98, 10.02), KILLED], Window.PROBE, id="probe"),
         pytest.param([successor(9.5, 10.4), KILLED], Window.PREDECESSOR, id="predecessor"),
         pytest.param(
@@ -144,7 +158,9 @@ def test_unpreventable_window_is_named(parts, window):
         pytest.param([RELOADED, KILLED, "14.0 2 fault device starts"], id="reload, restarted"),
         pytest.param([RELOADED.replace("10.2", "9.0"), KILLED], id="reload before the cut"),
         pytest.param([RELOADED.replace(" 2 c", " 1 c"), KILLED], id="reload on the other side"),
-        pytest.param([change_to_yes(10.02, 10.04), KILLED], id="decision after the cut"),
+        pytest.param(
+            [change_to_yes(10.02, 10.04), "10.01 1 fault moved", KILLED], id="decision after the cut"
+        ),
         pytest.param([change_to_yes(9.98, 10.5), KILLED], id="yes long after the cut"),
         pytest.param([successor(10.3, 10.4), KILLED], id="predecessor had expired"),
     ],

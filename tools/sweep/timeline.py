@@ -10,8 +10,11 @@ from dataclasses import dataclass
 
 from harness.logs import NEW_RING, NODE_LIST, NOT_PRIMARY, PRIMARY
 
+CLOCK_TICK = 0.02
+"""corosync's timestamps come from a coarse clock, so they can be this many seconds early."""
 
-@dataclass(frozen=True, slots=True, order=True)
+
+@dataclass(frozen=True, slots=True)
 class Event:
     """A line of a log."""
 

@@ -13,7 +13,7 @@ from harness.waiting import DeadlineError
 from .agenda import Agenda
 from .plan import Plan
 from .site import Site
-from .timeline import Event, Timeline
+from .timeline import CLOCK_TICK, Event, Timeline
 from .timing import FAILOVER, HOLD, INTERVAL, SILENCE, STOP_WITHIN, lock_wait
 
 _TIMEOUT = 60.0
@@ -32,6 +32,8 @@ class Transition:
     """The usual time from `provoke` to that line, in seconds."""
 
     def find(self, timeline: Timeline, since: float) -> Event | None:
+        if self.source == "corosync":
+            since -= CLOCK_TICK
         for node in self.nodes:
             if event := timeline.last(self.source, node, self.pattern, since=since):
                 return event

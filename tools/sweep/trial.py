@@ -106,7 +106,7 @@ def _aim_first_fault(stage: Stage, transition: Transition) -> tuple[Event | None
     provoked_at = time.time() + max(0, -offset - transition.delay)
     expected_at = provoked_at + transition.delay
     stage.agenda.schedule(provoked_at, transition.provoke)
-    find = partial(transition.find, stage.timeline, since=provoked_at - judge.CLOCK_TICK)
+    find = partial(transition.find, stage.timeline, since=provoked_at)
     if offset < 0:
         stage.agenda.schedule(expected_at + offset, inject)
         seen = stage.agenda.wait_for(find, expected_at + 1.5 - time.time())

@@ -23,6 +23,7 @@ _CORRECTION_TIME = 1.0
 class Window(enum.StrEnum):
     RELOAD = "corosync resent the vote after a reload"
     PROBE = "the network failed during the probe"
+    MOVING_CABLE = "the network probably failed during the probe (decided while the cable moved)"
     SYNCHRONIZATION = "the network failed in a synchronization's last rotation"
     PREDECESSOR = "a predecessor's yes expired during the first decision"
 
@@ -38,9 +39,9 @@ def find_window(timeline: Timeline, node: int, start: float, end: float) -> Wind
     # The yes was queued in the last ring that was complete, after one of these faults had stopped its token.
     since = previous.at - _ROTATION
     for outage in timeline.find("fault", None, "cut|plugged|corosync SIGSTOP", since=since, until=ring.at):
-        if timeline.find("corosync", node, "Config reload", since=outage.at - _ROTATION, until=ring.at):
+        if _was_reloading(timeline, node, outage.at, previous.at, ring.at):
             return Window.RELOAD
-        if window := _window_of_new_yes(timeline, node, outage.at, synchronized_at=previous.at):
+        if window := _window_of_new_yes(timeline, node, outage, synchronized_at=previous.at):
             return window
         if _replaced_expired_yes(timeline, node, outage.at, ring.at):
             return Window.PREDECESSOR
@@ -54,20 +55,38 @@ def _could_have_corrected(timeline: Timeline, node: int, start: float, end: floa
     return fault is None or fault.text not in ("device SIGKILL", "device SIGSTOP")
 
 
-def _window_of_new_yes(
-    timeline: Timeline, node: int, outage_at: float, synchronized_at: float
-) -> Window | None:
+def _was_reloading(timeline: Timeline, node: int, outage_at: float, since: float, until: float) -> bool:
+    """Check for a reload on a node in an interval, which some node hadn't finished before the outage."""
+    if not timeline.find("corosync", node, "Config reload", since=since, until=until):
+        return False
+    steps = "Config reload|Configuring link"
+    return bool(timeline.find("corosync", None, steps, since=outage_at - _ROTATION, until=until))
+
+
+def _window_of_new_yes(timeline: Timeline, node: int, outage: Event, synchronized_at: float) -> Window | None:
     """Check for a change to yes that coincides with the outage."""
+    latest = _latest_effect(timeline, outage)
     ballots = timeline.find("device", node, "vote (True|False)|started")
     for before, ballot in itertools.pairwise(ballots):
-        if _is_yes(before) or not _is_yes(ballot) or abs(ballot.at - outage_at) > _ROTATION:
-            continue
+        coincides = outage.at - _ROTATION <= ballot.at <= latest + _ROTATION
         decision = timeline.last("device", node, "decided", until=ballot.at)
-        if decision and decision.at <= outage_at:
+        if _is_yes(before) or not _is_yes(ballot) or not coincides or decision is None:
+            continue
+        if decision.at <= outage.at:
             return Window.PROBE
-        if decision and decision.at <= synchronized_at and abs(synchronized_at - outage_at) <= _ROTATION:
+        if decision.at <= synchronized_at <= outage.at + _ROTATION:
             return Window.SYNCHRONIZATION
+        if decision.at <= latest:
+            return Window.MOVING_CABLE
     return None
+
+
+def _latest_effect(timeline: Timeline, outage: Event) -> float:
+    """Return the time by which an outage had certainly begun. On a busy machine, a cable moves slowly."""
+    moves = timeline.find("fault", outage.node, "moved", since=outage.at)
+    if moves and outage.text in ("cut", "plugged"):
+        return moves[0].at
+    return outage.at
 
 
 def _replaced_expired_yes(timeline: Timeline, node: int, since: float, until: float) -> bool:
