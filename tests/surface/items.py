@@ -52,6 +52,8 @@ SHORT_NAME: Final = re.compile(r"`([a-z]\w*(?:\.[A-Za-z]\w*)+)`")
 
 IMPORT: Final = re.compile(rf"from ({PACKAGE}[\w.]*) import (\([^)]*\)|[\w, ]+)")
 
+SANITIZER_VARIABLE: Final = re.compile(r"\b[A-Z]+SAN_OPTIONS\b")
+
 ASKED: Final = (
     *("status", "links", "health", "setvotes 2 2", "setexpected 5", "qdevice status"),
     *("cmap get quorum.provider", "cmap list quorum.provider"),
@@ -101,15 +103,20 @@ def names(paths: Iterable[str]) -> Iterator[str]:
             yield described(path, value)
 
 
-def public_names() -> Iterator[str]:
-    """Yield every name that the manual shows, the top-level exports, and the definition of every message."""
+def manual_pages() -> Iterator[str]:
+    """Yield the text of each page and example."""
     for pattern in MANUAL:
         for page in ROOT.glob(pattern):
-            text = page.read_text(encoding="utf-8")
-            yield from FULL_NAME.findall(text)
-            yield from (f"{PACKAGE}.{name}" for name in SHORT_NAME.findall(text))
-            for home, imported in IMPORT.findall(text):
-                yield from (f"{home}.{name}" for name in re.findall(r"\w+", imported))
+            yield page.read_text(encoding="utf-8")
+
+
+def public_names() -> Iterator[str]:
+    """Yield every name that the manual shows, the top-level exports, and the definition of every message."""
+    for text in manual_pages():
+        yield from FULL_NAME.findall(text)
+        yield from (f"{PACKAGE}.{name}" for name in SHORT_NAME.findall(text))
+        for home, imported in IMPORT.findall(text):
+            yield from (f"{home}.{name}" for name in re.findall(r"\w+", imported))
     yield from (f"{PACKAGE}.{name}" for name in votequorum_ipc.__all__)
     for service in SERVICES:
         module = importlib.import_module(f"{PACKAGE}.wire.{service}")
@@ -181,9 +188,15 @@ def described(path: str, value: Any) -> str:
 
 
 def variables() -> Iterator[str]:
-    """The environment variables that the package reads."""
+    """The environment variables that the package reads.
+
+    It takes the names of the sanitizers' variables from tables. Those that the manual shows are public.
+    """
+    documented = {name for page in manual_pages() for name in SANITIZER_VARIABLE.findall(page)}
     for source in Path(votequorum_ipc.__file__).parent.rglob("*.py"):
-        found = re.findall(r"""environ(?:ment)?(?:\.get\(|\[)"(\w+)\"""", source.read_text())
+        text = source.read_text()
+        found = re.findall(r"""environ(?:ment)?(?:\.get\(|\[)"(\w+)\"""", text)
+        found += [name for name in documented if f'"{name}"' in text]
         yield from (f"reads {name}" for name in found)
 
 
