@@ -15,6 +15,7 @@ from votequorum_ipc._addresses import locate
 from votequorum_ipc.daemon.handshake import accepted, receive_request
 from votequorum_ipc.daemon.server import TRANSPORTS
 from votequorum_ipc.fuzzing import attacker as attacker_module
+from votequorum_ipc.fuzzing._hostile_client import connections
 from votequorum_ipc.fuzzing.attacker import Attacker
 from votequorum_ipc.strategies.cases import (
     Bell,
@@ -43,7 +44,7 @@ def listener(unused_address):
 
 @pytest.fixture
 def attacker(unused_address, monkeypatch):
-    monkeypatch.setattr(attacker_module, "HANDSHAKE_TIMEOUT", DEADLINE)
+    monkeypatch.setattr(connections, "HANDSHAKE_TIMEOUT", DEADLINE)
     with contextlib.closing(Attacker(unused_address)) as attacker:
         yield attacker
 
