@@ -68,9 +68,9 @@ def program(request, tmp_path_factory):
 def without_pauses(monkeypatch):
     monkeypatch.setattr(verdict, "STOP_TIMEOUT", DEADLINE)
     monkeypatch.setattr(runs, "LONG_GRACE", 0)
-    observe = Case.observe
+    run_once = Case.run_once
     monkeypatch.setattr(
-        Case, "observe", lambda case, attacks=1, _=0, **options: observe(case, attacks, **options)
+        Case, "run_once", lambda case, attacks=1, _=0, **options: run_once(case, attacks, **options)
     )
 
 
