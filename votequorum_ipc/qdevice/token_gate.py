@@ -141,7 +141,8 @@ class TokenGate:
             waiter.set()
 
     # --- When a change to yes needs no probe of its own, and for how long ---
-    # The next vote ends an exemption early. Any loop that keeps the device alive votes within `timeout`.
+    # The next vote ends an exemption early, unless it is held back. Any loop that keeps the device alive
+    # votes within `timeout`.
 
     def exempt_inherited_yes(self) -> None:
         """Our first yes only repeats a predecessor's, and holding it back would withdraw that."""
