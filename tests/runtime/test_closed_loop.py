@@ -84,3 +84,25 @@ def test_cancelled_tasks_free_the_handle(shm_daemon, client, call):
         run(start_calls(call, handle, count=3, turns=10))
     run(finish_calls(call, handle))
     run(handle.finalize())
+
+
+def test_woken_task_does_not_block_the_handle(shm_daemon):
+    """The loop is closed just before a task would have resumed, so no call has to wait for that task."""
+    vq = run(Votequorum.initialize())
+
+    async def stop_after_call():
+        await vq.getinfo()
+        loop.stop()
+
+    with contextlib.closing(asyncio.new_event_loop()) as loop:
+        loop.set_exception_handler(lambda *_: None)  # asyncio reports the pending task
+        with shm_daemon.frozen():
+            first = loop.create_task(stop_after_call())
+            [woken] = loop.run_until_complete(start_calls(get_info, vq, count=1, turns=10))
+        loop.run_forever()
+    assert first.done()
+    assert not woken.done()
+
+    with contextlib.closing(woken.get_coro()):
+        run(finish_calls(get_info, vq))
+    run(vq.finalize())
