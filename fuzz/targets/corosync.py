@@ -41,7 +41,8 @@ from harness.daemon import Daemon
 from harness.host import Host
 from protocol_specs import conversations
 from votequorum_ipc.errors import CsError, Timeout
-from votequorum_ipc.fuzzing.attacker import Attacker, is_served
+from votequorum_ipc.fuzzing._hostile_client.probe import is_served
+from votequorum_ipc.fuzzing.attacker import Attacker
 from votequorum_ipc.strategies.attacks import attacks
 from votequorum_ipc.strategies.steps import Close, Connect, Step
 

@@ -24,7 +24,8 @@ from fuzz.target import Gone, NoTarget, Target
 from protocol_specs import conversations
 from votequorum_ipc.daemon.server import TRANSPORTS
 from votequorum_ipc.errors import CsError
-from votequorum_ipc.fuzzing.attacker import SERVED, Attacker, attack, is_served
+from votequorum_ipc.fuzzing._hostile_client.probe import SERVED, is_served
+from votequorum_ipc.fuzzing.attacker import Attacker, attack
 from votequorum_ipc.fuzzing.command import services_at
 from votequorum_ipc.strategies.attacks import attacks
 from votequorum_ipc.strategies.steps import Connect, Step
