@@ -46,15 +46,28 @@ _HEARTBEATS_UNTIL_VOTE: Final = {
 
 
 def host_node(keys: Mapping[str, object]) -> int | None:
-    """Return the id of the node whose name or address is `net.host`, given the cmap keys, or else None."""
+    """Return the id of the node whose name or address is `net.host`, given the cmap keys, or else None.
+
+    If none is, either name may omit its domain, provided that only one node matches.
+    """
     host = _canonical(str(keys.get(HOST, "")))
     if not host or is_loopback(host):
         return None
+    similar = set()
     for key, value in keys.items():
         match = _NODE_HOST_KEY.fullmatch(key)
-        if match and _canonical(str(value)) == host:
-            nodeid = keys.get(f"{match[1]}nodeid")
-            return nodeid if isinstance(nodeid, int) else None
+        if not match:
+            continue
+        nodeid = keys.get(f"{match[1]}nodeid")
+        if not isinstance(nodeid, int):
+            continue
+        name = _canonical(str(value))
+        if name == host:
+            return nodeid
+        if name == _without_domain(host) or host == _without_domain(name):
+            similar.add(nodeid)
+    if len(similar) == 1:
+        return similar.pop()
     return None
 
 
@@ -81,6 +94,10 @@ def _canonical(host: str) -> str:
         address = ipaddress.IPv6Address(host)
         return str(address.ipv4_mapped or address)
     return host.lower().removesuffix(".")
+
+
+def _without_domain(host: str) -> str:
+    return host.partition(".")[0]
 
 
 @dataclass(frozen=True)

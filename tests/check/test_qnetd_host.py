@@ -38,6 +38,23 @@ def test_host_is_a_single_point_of_failure(host: str) -> None:
     assert bad.text.startswith("single points of failure: node 2 (corosync-qnetd runs on node 2")
 
 
+@pytest.mark.parametrize(
+    ("host", "addresses", "critical"),
+    [
+        ("beta.example.com", ("alpha", "beta"), [2]),
+        ("Beta", ("alpha.example.com", "beta.example.com"), [2]),
+        ("beta", ("beta.example.com", "beta"), [2]),
+        ("beta.example.net", ("alpha.example.com", "beta.example.com"), []),
+        ("beta2.example.com", ("alpha", "beta"), []),
+        ("db", ("db.east.example.com", "db.west.example.com"), []),
+    ],
+)
+def test_host_with_or_without_domain(host: str, addresses: tuple[str, str], critical: list[int]) -> None:
+    text = with_qnetd(2, host).replace("10.0.0.1", addresses[0]).replace("10.0.0.2", addresses[1])
+    fatal_sets = report_on(text).fatal_sets
+    assert [failure.nodeids[0] for failure in fatal_sets if failure.size == 1] == critical
+
+
 def test_host_wins_a_split() -> None:
     """An outside qnetd would vote for node 1, which is the tie breaker, and for the larger partition."""
     assert after_isolation(report_on(with_qnetd(2, "10.0.0.2"))) == {(1,): (2,), (2,): (2,)}
