@@ -6,6 +6,7 @@ import pytest
 
 from votequorum_ipc.check import Bounds, Report, check
 from votequorum_ipc.check._rendering.failure_text import FailureText
+from votequorum_ipc.check.report_json import report_json
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 
 from .configurations import conf
@@ -44,6 +45,17 @@ def test_heuristics_leave_results_open(nodes, algorithm, setting, has_open_rows,
     assert {verdict.name for verdict in report.inconclusive} == verdicts
     assert bool(open_rows(report)) is has_open_rows
     assert all(row.endswith("(isolated)") for row in open_rows(report))
+
+
+@pytest.mark.parametrize(
+    ("mode", "host", "reason"), [("on", "q", "heuristics"), ("off", "localhost", "on each node")]
+)
+def test_json_marks_open_rows(mode: str, host: str, reason: str) -> None:
+    for row in report_json(report_on(2, "ffsplit", ONE_VOTE, mode, host))["failures"]:
+        if row["cut_off"]:
+            assert reason in row["caveat"]
+        else:
+            assert row["caveat"] == ""
 
 
 def test_disabled_heuristics_are_settled() -> None:

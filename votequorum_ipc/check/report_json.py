@@ -14,8 +14,9 @@ All keys are always present. Values that do not apply are null.
   - `device`: whether the quorum device fails.
   - `cut_off`: true if the nodes are isolated from the network, or false if they crash.
   - `goes_on`: the nodes that are quorate afterwards. If an exclusive device can vote for either side of a
-    split, this is the larger side. For corosync-qdevice, it assumes one corosync-qnetd, and heuristics that
-    pass on all nodes.
+    split, this is the larger side.
+  - `caveat`: why the result is not settled, or an empty string. If there is a caveat, `goes_on` only holds
+    for one corosync-qnetd, and heuristics that pass on all nodes.
   - `interruption`: for how many seconds those nodes can lose quorum until the device's vote arrives, or null
     if they keep it. This is the maximum for corosync-qnetd, and the minimum for an exclusive device's
     takeover, counted from the failure.
@@ -65,6 +66,7 @@ from typing import Any
 
 from ._advice.availability import Availability
 from ._configuration.quorum_calculator import HealthyCluster
+from ._verdicts.doubts import isolation_doubt
 from ._verdicts.interruptions import interruption
 from .failures import Failure
 from .report import Remedy, Report, Verdict, healthy_cluster
@@ -126,6 +128,7 @@ def _failure_json(cluster: HealthyCluster, failure: Failure) -> dict[str, Any]:
         "device": failure.device,
         "cut_off": failure.cut_off,
         "goes_on": list(failure.goes_on),
+        "caveat": isolation_doubt(cluster, failure),
         "interruption": interruption(cluster, failure) or None,
         "alike": failure.alike,
     }
