@@ -91,7 +91,8 @@ def _canonical(host: str) -> str:
     with suppress(OSError, ValueError):
         return socket.inet_ntoa(socket.inet_aton(host))  # Like getaddrinfo, this accepts "127.1".
     with suppress(ValueError):
-        address = ipaddress.IPv6Address(host)
+        # A zone, as in "fe80::2%eth0", names the local interface that leads to the address.
+        address = ipaddress.IPv6Address(host.partition("%")[0])
         return str(address.ipv4_mapped or address)
     return host.lower().removesuffix(".")
 

@@ -55,6 +55,15 @@ def test_host_with_or_without_domain(host: str, addresses: tuple[str, str], crit
     assert [failure.nodeids[0] for failure in fatal_sets if failure.size == 1] == critical
 
 
+@pytest.mark.parametrize(
+    ("host", "zone", "status"),
+    [("fe80::2%eth0", "", 2), ("fe80::2%2", "%eth0", 2), ("fe80::9%eth0", "%eth0", 0)],
+)
+def test_host_with_ipv6_zone(host: str, zone: str, status: int) -> None:
+    text = with_qnetd(2, host).replace("10.0.0.1", f"fe80::1{zone}").replace("10.0.0.2", f"fe80::2{zone}")
+    assert report_on(text).exit_code == status
+
+
 def test_host_wins_a_split() -> None:
     """An outside qnetd would vote for node 1, which is the tie breaker, and for the larger partition."""
     assert after_isolation(report_on(with_qnetd(2, "10.0.0.2"))) == {(1,): (2,), (2,): (2,)}
@@ -127,3 +136,29 @@ def test_loopback_needs_two_sides(nodes: int, algorithm: str, status: int) -> No
 def test_loopback_is_no_node() -> None:
     """Nodes with loopback addresses share one machine, so none of them takes qnetd with it."""
     assert report_on(with_qnetd(2, "10.0.0.1").replace("10.0.0.", "127.0.0.")).exit_code == 0
+
+
+def estimate(text: str, down: str, directory: Path) -> dict[str, float | None]:
+    [result] = json.loads(run("--json", "--faults", "1", "--down", down, write(directory, text)).stdout)
+    return result["availability"]
+
+
+@pytest.mark.parametrize(
+    ("host", "down", "split_brain"),
+    [("127.0.0.1", "link=0.01", None), ("127.0.0.1", "node=0.01", 0), ("10.0.0.9", "link=0.01", 0)],
+)
+def test_split_brain_probability(host: str, down: str, split_brain: float | None, tmp_path: Path) -> None:
+    """It is unknown with a loopback address, unless the cluster never splits."""
+    assert estimate(with_qnetd(2, host), down, tmp_path)["split_brain"] == split_brain
+
+
+def test_estimate_mentions_doubt(tmp_path: Path) -> None:
+    report = run("--down", "link=0.01", write(tmp_path, with_qnetd(2, "127.0.0.1"))).stdout
+    assert "split brain is not settled, and not counted as downtime" in " ".join(report.split())
+
+
+@pytest.mark.parametrize(("host", "remaining"), [("127.0.0.1", ("split brain",)), ("10.0.0.9", ())])
+def test_remedy_lists_unsettled_problem(host: str, remaining: tuple[str, ...]) -> None:
+    [bad] = with_remedies(report_on(with_qnetd(2, host, "2nodelms")), seconds=5).bad
+    [remedy] = [remedy for remedy in bad.remedies if "ffsplit" in remedy.text]
+    assert remedy.still_bad == remaining

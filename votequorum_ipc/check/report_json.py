@@ -37,7 +37,7 @@ All keys are always present. Values that do not apply are null.
   - `stories`: the counterexamples. Each counterexample is a list of steps. A step contains an `event`, the
     resulting `partitions` with their `members` and `quorate` nodes, and the nodes that are `down`.
   - `remedies`: configuration changes that prevent the problem. In each remedy, `text` describes the change
-    and `still_bad` lists the problems that would remain.
+    and `still_bad` lists the problems that would remain, or could not be ruled out.
 
 - `effort`: statistics about the search, with these keys:
 
@@ -54,7 +54,9 @@ All keys are always present. Values that do not apply are null.
 - `availability`: the availability estimate, if you passed `--down`. It has these keys:
 
   - `probability`: the probability that exactly one partition is quorate.
-  - `split_brain`: the probability that several partitions are quorate.
+  - `split_brain`: the probability that several partitions are quorate. It is null instead of 0 if links can
+    fail, and heuristics or a loopback `net.host` keep a split brain from being ruled out. The other figures
+    then assume that none occurs.
   - `error`: the standard error of both probabilities.
   - `nines`: the availability as a number of nines, such as 3 for 0.999.
   - `minutes_a_year`: the expected downtime, in minutes per year.

@@ -25,8 +25,10 @@ from typing import Final
 from ...cluster import ClusterConfig
 from .._configuration.quorum_calculator import HealthyCluster
 from .._symmetry.network_splits import normalize
+from .._verdicts.doubts import doubts
 from ..devices import DeviceKind
 from ..failures import FailureAnalysis, validate_sites
+from ..properties import SPLIT_BRAIN
 
 MINUTES_PER_YEAR: Final = 365.25 * 24 * 60
 
@@ -86,12 +88,13 @@ class Availability:
 
     Attributes:
         probability: The probability that exactly one partition is quorate.
-        split_brain: The probability that more than one partition is quorate.
+        split_brain: The probability that more than one partition is quorate. None if the model finds no
+            split brain, but heuristics or a loopback `net.host` might turn a split into one.
         error: The standard error of both probabilities, or 0 if they are exact.
     """
 
     probability: float
-    split_brain: float
+    split_brain: float | None
     error: float
 
     @property
@@ -109,7 +112,9 @@ class Availability:
         if self.error:
             text += f" (standard error {self.error:.2g})"
         text += f", {self.nines:.1f} nines, {self.minutes_a_year:.0f} minutes of downtime per year"
-        if self.split_brain > 0:
+        if self.split_brain is None:
+            text += "; split brain is not settled, and not counted as downtime"
+        elif self.split_brain > 0:
             text += f"; split brain with probability {self.split_brain:.2g}"
         return text
 
@@ -144,6 +149,7 @@ class Estimate:
         cluster = HealthyCluster(config, device, absent)
         self._analysis = FailureAnalysis(cluster)
         self._classes = cluster.node_classes()
+        self._may_vote_twice = SPLIT_BRAIN.name in doubts(cluster)
         self._has_sites = bool(sites)
         self._areas: dict[int, Sequence[int]]
         if sites:
@@ -178,7 +184,10 @@ class Estimate:
         # If the sample happens to contain no outage, its variance is zero. We apply a lower bound so that
         # the result doesn't appear to be exact.
         variance = max(quorum * (1 - quorum), 1 / _SAMPLE_SIZE)
-        return Availability(quorum, split_brain, error=sqrt(samplings * variance / _SAMPLE_SIZE))
+        error = sqrt(samplings * variance / _SAMPLE_SIZE)
+        if self._may_vote_twice and not split_brain and any(map(_is_split, situations)):
+            return Availability(quorum, None, error)
+        return Availability(quorum, split_brain, error)
 
     def _area_outcomes(self, number: int, probabilities: FailureProbabilities) -> list[_AreaOutcome]:
         """Return the possible outcomes for one area. Outcomes with zero probability are left out."""
@@ -244,6 +253,10 @@ def _combine(areas: Iterable[list[_AreaOutcome]], class_count: int) -> tuple[dic
             sample = Counter(rng.choices(list(distribution), list(distribution.values()), k=_SAMPLE_SIZE))
             distribution = {situation: count / _SAMPLE_SIZE for situation, count in sample.items()}
     return distribution, samplings
+
+
+def _is_split(situation: _Situation) -> bool:
+    return sum(any(counts) for counts in situation) > 1
 
 
 def _add_area(situation: _Situation, counts: _Counts, isolated: bool) -> _Situation:
