@@ -177,7 +177,7 @@ def _check_view(timeline: Timeline, view: Event, end: float, starvation: float) 
     bound = _STALE_VIEW + starvation
     if timeline.find("fault", node, "corosync SIGSTOP", since=view.at - _STALE_VIEW, until=end):
         bound += TOKEN  # A pause of up to `token` goes undetected.
-    for parted_at, reunited_at in _separations(timeline, members, end):
+    for parted_at, reunited_at in timeline.separations(members, end):
         if reunited_at >= view.at and reunited_at - parted_at > bound:
             subject = f"node {node} was QUORATE after {sorted(members)} had parted"
             yield _timed(Kind.STALE_VIEW, subject, reunited_at - parted_at)
@@ -186,29 +186,6 @@ def _check_view(timeline: Timeline, view: Event, end: float, starvation: float) 
     is_lost = decision is not None and decision.text.startswith(NOT_PRIMARY)
     if is_lost and end - decision.at > _NOTIFICATION_TIME + starvation:
         yield _timed(Kind.STALE_VIEW, f"node {node} was QUORATE after it had lost quorum", end - decision.at)
-
-
-def _separations(timeline: Timeline, members: set[int], until: float) -> Iterator[tuple[float, float]]:
-    """Yield the intervals in which a token couldn't pass all of `members`."""
-    cut: set[int] = set()
-    frozen: set[int] = set()
-    changes = {
-        "cut": cut.add,
-        "plugged": cut.discard,
-        "corosync SIGSTOP": frozen.add,
-        "corosync SIGCONT": frozen.discard,
-    }
-    parted_at = None
-    for fault in timeline.find("fault", None, "|".join(changes), until=until):
-        changes[fault.text](fault.node)
-        is_apart = bool(members & frozen) or bool(members & cut and members - cut)
-        if is_apart and parted_at is None:
-            parted_at = fault.at
-        elif not is_apart and parted_at is not None:
-            yield parted_at, fault.at
-            parted_at = None
-    if parted_at is not None:
-        yield parted_at, until
 
 
 # --- all programs ---

@@ -137,6 +137,12 @@ def test_majority_needs_no_device():
             [change_to_yes(10.02, 10.04), "10.03 1 fault moved", KILLED], Window.MOVING_CABLE, id="slow cable"
         ),
         pytest.param([change_to_yes(9.98, 10.02), KILLED], Window.PROBE, id="probe"),
+        pytest.param(
+            [change_to_yes(10.48, 10.5), "10.2 1 fault plugged\n10.52 1 fault cut", KILLED],
+            Window.PROBE,
+            id="probe, flapping link",
+        ),
+        pytest.param([RELOADED, "13.6 2 fault device SIGKILL"], Window.RELOAD, id="killed while correcting"),
         pytest.param([successor(9.5, 10.4), KILLED], Window.PREDECESSOR, id="predecessor"),
         pytest.param(
             [change_to_yes(10.01, 10.02), "10.03 2 corosync Completed service synchronization", KILLED],
@@ -162,6 +168,12 @@ def test_unpreventable_window_is_named(parts, window):
             [change_to_yes(10.02, 10.04), "10.01 1 fault moved", KILLED], id="decision after the cut"
         ),
         pytest.param([change_to_yes(9.98, 10.5), KILLED], id="yes long after the cut"),
+        pytest.param(
+            [change_to_yes(10.48, 10.5), "10.52 1 fault corosync SIGSTOP", KILLED],
+            id="yes before a second outage",
+        ),
+        pytest.param([change_to_yes(10.48, 10.5), "10.52 1 fault plugged", KILLED], id="yes before a repair"),
+        pytest.param([RELOADED, "16.0 2 fault device SIGKILL"], id="reload, killed late"),
         pytest.param([successor(10.3, 10.4), KILLED], id="predecessor had expired"),
     ],
 )

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import re
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 from dataclasses import dataclass
 
 from harness.logs import NEW_RING, NODE_LIST, NOT_PRIMARY, PRIMARY
@@ -96,10 +96,32 @@ class Timeline:
                 return event
         return None
 
-    def members(self, node: int) -> frozenset[int] | None:
+    def members(self, node: int, until: float = math.inf) -> frozenset[int] | None:
         """Return the members of a node's ring, or None while it is forming a new one."""
-        event = self.last("corosync", node, r"Members\[|A new membership|A processor failed")
+        event = self.last("corosync", node, r"Members\[|A new membership|A processor failed", until=until)
         return _decided_members(event.text) if event else None
+
+    def separations(self, members: Set[int], until: float) -> Iterator[tuple[float, float]]:
+        """Yield the intervals in which a token couldn't pass all of `members`."""
+        cut: set[int] = set()
+        frozen: set[int] = set()
+        changes = {
+            "cut": cut.add,
+            "plugged": cut.discard,
+            "corosync SIGSTOP": frozen.add,
+            "corosync SIGCONT": frozen.discard,
+        }
+        parted_at = None
+        for fault in self.find("fault", None, "|".join(changes), until=until):
+            changes[fault.text](fault.node)
+            is_apart = bool(members & frozen) or bool(members & cut and members - cut)
+            if is_apart and parted_at is None:
+                parted_at = fault.at
+            elif not is_apart and parted_at is not None:
+                yield parted_at, fault.at
+                parted_at = None
+        if parted_at is not None:
+            yield parted_at, until
 
     def quorate_periods(self, node: int, now: float) -> Iterator[QuoratePeriod]:
         """Yield the periods in which a node was quorate. One that hasn't ended yet ends at `now`."""

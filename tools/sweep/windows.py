@@ -38,7 +38,10 @@ def find_window(timeline: Timeline, node: int, start: float, end: float) -> Wind
         return None
     # The yes was queued in the last ring that was complete, after one of these faults had stopped its token.
     since = previous.at - _ROTATION
+    separations = list(timeline.separations(timeline.members(node, until=previous.at) or set(), ring.at))
     for outage in timeline.find("fault", None, "cut|plugged|corosync SIGSTOP", since=since, until=ring.at):
+        if any(parted_at < outage.at <= reunited_at for parted_at, reunited_at in separations):
+            continue  # An earlier fault had already stopped the token, which a probe would have shown.
         if _was_reloading(timeline, node, outage.at, previous.at, ring.at):
             return Window.RELOAD
         if window := _window_of_new_yes(timeline, node, outage, synchronized_at=previous.at):
@@ -52,7 +55,9 @@ def _could_have_corrected(timeline: Timeline, node: int, start: float, end: floa
     if end - start <= _CORRECTION_TIME:
         return False
     fault = timeline.last("fault", node, "device ", until=end - _CORRECTION_TIME)
-    return fault is None or fault.text not in ("device SIGKILL", "device SIGSTOP")
+    if fault is None or fault.text not in ("device SIGKILL", "device SIGSTOP"):
+        return True
+    return fault.at - start > _CORRECTION_TIME
 
 
 def _was_reloading(timeline: Timeline, node: int, outage_at: float, since: float, until: float) -> bool:
