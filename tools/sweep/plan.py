@@ -7,7 +7,7 @@ import math
 import random
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
-from typing import Literal
+from typing import Literal, get_args
 
 from .timing import DEVICE, INTERVAL
 
@@ -122,6 +122,9 @@ class Plan:
         plan = cls(**json.loads(text))
         if plan.setup_name not in SETUPS or plan.transition not in DEVICE_TRANSITIONS + LOCK_TRANSITIONS:
             raise ValueError("unknown setup or transition")
+        for name, names in ((plan.first, FirstFault), (plan.second, SecondFault), (plan.runner, Runner)):
+            if name not in get_args(names.__value__):
+                raise ValueError(f"unknown fault or runner {name!r}")
         return plan
 
 

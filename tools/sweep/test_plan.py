@@ -2,6 +2,9 @@
 
 import shlex
 from collections import Counter
+from dataclasses import replace
+
+import pytest
 
 from .plan import SETUPS, TARGETS, Plan, draw_plans
 from .report import Result
@@ -31,3 +34,10 @@ def test_printed_plan_is_read_back():
         options = Result(plan, error="failed").describe().splitlines()[1].strip(" `")
         _, text = shlex.split(options)
         assert Plan.from_json(text) == plan
+
+
+@pytest.mark.parametrize("field", ["first", "second", "runner"])
+def test_misspelled_plan_is_rejected(field):
+    plan = replace(plans()[0], **{field: "partiton"})
+    with pytest.raises(ValueError, match="partiton"):
+        Plan.from_json(plan.to_json())
