@@ -109,18 +109,16 @@ def test_caveat_for_message_order():
 def test_survival_assumes_the_vote(votes, absent, needs_vote):
     nodes = tuple(NodeConfig(nodeid, count) for nodeid, count in enumerate(votes, 1))
     cluster = HealthyCluster(ClusterConfig(nodes, device=CUSTOM), absent=absent)
-    assumption = device_assumption(cluster, absent, survives=True, cannot_split=False)
+    assumption = device_assumption(cluster, survives=True, cannot_split=False)
     assert assumption == ("the quorum device votes for the surviving nodes" if needs_vote else "")
 
 
 def test_bad_news_assumes_nothing():
-    assert device_assumption(HealthyCluster(PAIR), (), survives=False, cannot_split=False) == ""
+    assert device_assumption(HealthyCluster(PAIR), survives=False, cannot_split=False) == ""
 
 
 def test_lms_survival_allows_pauses():
-    assumption = device_assumption(
-        HealthyCluster(PAIR, DeviceKind.LMS), (), survives=True, cannot_split=False
-    )
+    assumption = device_assumption(HealthyCluster(PAIR, DeviceKind.LMS), survives=True, cannot_split=False)
     assert assumption == "the quorum device votes like corosync-qnetd with lms"
 
 
