@@ -143,7 +143,7 @@ def test_majority_needs_no_device():
             id="probe, flapping link",
         ),
         pytest.param([RELOADED, "13.6 2 fault device SIGKILL"], Window.RELOAD, id="killed while correcting"),
-        pytest.param([successor(9.5, 10.4), KILLED], Window.PREDECESSOR, id="predecessor"),
+        pytest.param([successor(9.5, 10.12), KILLED], Window.PREDECESSOR, id="predecessor"),
         pytest.param(
             [change_to_yes(10.01, 10.02), "10.03 2 corosync Completed service synchronization", KILLED],
             Window.SYNCHRONIZATION,
@@ -175,6 +175,7 @@ def test_unpreventable_window_is_named(parts, window):
         pytest.param([change_to_yes(10.48, 10.5), "10.52 1 fault plugged", KILLED], id="yes before a repair"),
         pytest.param([RELOADED, "16.0 2 fault device SIGKILL"], id="reload, killed late"),
         pytest.param([successor(10.3, 10.4), KILLED], id="predecessor had expired"),
+        pytest.param([successor(9.5, 10.4), KILLED], id="predecessor expired during the decision"),
     ],
 )
 def test_preventable_yes_is_not_excused(parts):

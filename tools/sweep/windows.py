@@ -25,7 +25,7 @@ class Window(enum.StrEnum):
     PROBE = "the network failed during the probe"
     MOVING_CABLE = "the network probably failed during the probe (decided while the cable moved)"
     SYNCHRONIZATION = "the network failed in a synchronization's last rotation"
-    PREDECESSOR = "a predecessor's yes expired during the first decision"
+    PREDECESSOR = "a predecessor's yes expired just as its successor voted"
 
 
 def find_window(timeline: Timeline, node: int, start: float, end: float) -> Window | None:
@@ -95,11 +95,11 @@ def _latest_effect(timeline: Timeline, outage: Event) -> float:
 
 
 def _replaced_expired_yes(timeline: Timeline, node: int, since: float, until: float) -> bool:
-    """Check for a first yes in an interval, by a device that started before its predecessor's yes expired."""
+    """Check for a first yes in an interval, which coincides with the expiry of its predecessor's."""
     events = timeline.find("device", node, "vote|started|exited")
     for inherited, started, first in zip(events, events[1:], events[2:], strict=False):
         if _is_yes(inherited) and started.text == "started" and _is_yes(first) and since <= first.at <= until:
-            return started.at <= inherited.at + DEVICE.timeout <= first.at + _ROTATION
+            return abs(inherited.at + DEVICE.timeout - first.at) <= _ROTATION
     return False
 
 

@@ -45,8 +45,6 @@ class TokenGate:
         self._votequorum = votequorum
         self._schedule = schedule
         self._exempt_until = -math.inf
-        self._inherited_until = -math.inf
-        """The latest time at which a predecessor's yes can expire."""
         self._cpg: Connection | None = None
         """The connection of the pending join."""
         self._pending_at = -math.inf
@@ -71,7 +69,6 @@ class TokenGate:
 
     def require_probe(self) -> None:
         """End any exemption, so that the next change to yes needs a new probe."""
-        self._inherited_until = -math.inf
         self._probes = 0
         self._stop_waiting(exempt_until=-math.inf)
 
@@ -144,18 +141,13 @@ class TokenGate:
     # The next vote ends an exemption early, unless it is held back. Any loop that keeps the device alive
     # votes within `timeout`.
 
-    def exempt_inherited_yes(self) -> None:
-        """Our first yes only repeats a predecessor's, and holding it back would withdraw that."""
-        self._inherited_until = steady_time() + self._schedule.timeouts.timeout
-        self._stop_waiting(exempt_until=self._inherited_until)
-
     def exempt_vote_for_new_ring(self) -> None:
         """The nodes synchronize for as long as the ring waits for our vote.
 
         totem then uses a separate queue, whose messages precede the polls for any later ring. Only a vote
         from the last token rotation of the synchronization can end up in the regular queue.
         """
-        self._stop_waiting(exempt_until=max(self._schedule.ring_waits_until, self._inherited_until))
+        self._stop_waiting(exempt_until=self._schedule.ring_waits_until)
 
     def _exempt_without_join(self) -> None:
         """Either corosync refuses joins because the nodes are synchronizing, or cpg is unavailable."""
