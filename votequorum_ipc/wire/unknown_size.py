@@ -63,6 +63,11 @@ class _UnknownSize:
         self._message.size_was_seen = True  # Refusing would break `Probe`, which prints the whole context.
         return f"<unknown size; pass {self._name!r}>"
 
+    def __getattr__(self, name: str) -> NoReturn:
+        if hasattr(int, name):
+            self._refuse()
+        raise AttributeError(name)
+
     def _refuse(self, *_: object) -> NoReturn:
         # `Optional`, `Select` and `GreedyRange` would suppress any other exception.
         raise c.ExplicitError(f"depends on the size of the message, which isn't known; pass {self._name!r}")
