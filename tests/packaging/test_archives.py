@@ -56,6 +56,8 @@ def tracked() -> set[str]:
     """The files of the checkout."""
     if not shutil.which("git"):
         pytest.skip("git is not installed")
+    if not (ROOT / ".git").exists():  # git would use an enclosing repository, and list no files.
+        pytest.skip("the sources are not a git checkout")
     listed = subprocess.run(["git", "ls-files", "-z"], cwd=ROOT, capture_output=True, check=False)
     if listed.returncode:
         pytest.skip(f"git cannot list the files: {listed.stderr.decode().strip()}")
